@@ -154,6 +154,8 @@ compare("instances", async (user, twins) => {
     Tags: "team=a=b\ntier=1",
     "NIC model": "e1000",
     "Boot from": "cdrom",
+    "Start order": 2,
+    "Shutdown timeout": 90,
   });
   await twins.act("Edit", { Tags: "", Description: "" });
   await twins.act("Resize", { "Memory (MiB)": 96 });

@@ -210,3 +210,13 @@ test("everything is deleted by clicking", async () => {
     assert.equal(photon(`-o json ${kind} list`), "[]", kind);
   await eventually(() => assert.doesNotMatch(photon("storage key list") + photon("storage usage"), /shop|console/));
 });
+
+test("an instance is launched from the catalog, and cloned", async () => {
+  photon("image catalog update --mirror http://198.51.100.7");
+  const user = await User.admin();
+  await user.go("Instances");
+  await user.act("Launch instance", { Name: "first", Image: "debian:13", "Memory (MiB)": 128, "Do not start": true });
+  await user.follow("first");
+  await user.act("Clone", { Name: "second", "Do not start": true });
+  await eventually(() => assert.match(photon("vm list"), /first .*debian:13[^]*second /));
+});

@@ -1,23 +1,27 @@
 //! Stored record types. Their field names must stay readable forever.
 
+mod nodes;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
 };
 
-use metadata_store::{Entity, Version};
-use photon_records::Machine;
+use metadata_store::Entity;
 pub use photon_records::{OwnerRecord, Stamp, UseRecord};
-use plasmavmc_placement::{Domain, Group, Resources, Rule};
+use plasmavmc_placement::{Domain, Group, Rule};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+pub use self::nodes::{
+    CordonRecord, DeletionRecord, GuestRecord, GuestState, HostRecord, NodeRecord, OrphansRecord, PoolRecord,
+    ReservedRecord,
+};
 use crate::{
     backups::{BackupDisk, BackupSchedule},
-    hardware::{Capabilities, Hardware},
+    hardware::Hardware,
     io_limits::IoLimits,
     lifecycle::Lifecycle,
-    platform::Platform,
 };
 
 /// The desired state of an instance. Its project is part of the record's key.
@@ -430,177 +434,4 @@ pub struct TokenRecord {
 impl Entity for TokenRecord {
     const KIND: &'static str = "Token";
     const SCHEMA: u32 = 1;
-}
-
-/// A node's capacity and capabilities. The node writes this record at startup and whenever they change.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HostRecord {
-    pub zone: String,
-    pub capacity: Resources,
-    /// `kvm` or `tcg`. `accelerator_reason` explains the choice.
-    pub accelerator: String,
-    pub accelerator_reason: String,
-    /// The node's name in ChainFire.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub node: String,
-    /// The URL of the node's API.
-    pub api: String,
-    /// `None` if the node runs the second release.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub capabilities: Option<Capabilities>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub pools: BTreeMap<String, PoolRecord>,
-}
-
-impl Entity for HostRecord {
-    const KIND: &'static str = "Host";
-    const SCHEMA: u32 = 1;
-}
-
-/// A node's report on one of its named pools. The field names are stored.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PoolRecord {
-    pub path: String,
-    pub capacity_gib: u64,
-    /// The file system's free space. Volumes are thin-provisioned, so it is unrelated to reservations.
-    pub free_gib: u64,
-    /// Why the pool takes no new volumes, such as "is full".
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub problem: Option<String>,
-}
-
-/// Excludes the node named in the key from the placement of new instances.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CordonRecord {
-    pub by: String,
-}
-
-impl Entity for CordonRecord {
-    const KIND: &'static str = "Cordon";
-    const SCHEMA: u32 = 1;
-}
-
-/// The resources reserved on a node. Every transaction that adds or removes an instance compares this
-/// record's version, so nothing is allocated twice.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReservedRecord {
-    /// Resources per instance, excluding disk space.
-    pub instances: BTreeMap<Uuid, Resources>,
-    /// Disk space in GiB per volume, including unattached volumes and those not yet created on the node.
-    #[serde(default)]
-    pub volumes: BTreeMap<Uuid, u64>,
-    /// The named pool of each volume that has one.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub pools: BTreeMap<Uuid, String>,
-    /// The node that keeps capacity free for an instance of `instances`, in case this node fails.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub standby: BTreeMap<Uuid, String>,
-}
-
-impl Entity for ReservedRecord {
-    const KIND: &'static str = "Reserved";
-    const SCHEMA: u32 = 1;
-}
-
-/// Instructs a node to delete a volume's files, and then this record. The key names the node and the volume.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DeletionRecord {
-    /// If set, only a copy started at or after this version of the volume's record may be deleted. Any other
-    /// file may hold the only copy of the data.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub copied_since: Option<u64>,
-}
-
-/// The volumes that have files on a node although no record places them there.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OrphansRecord {
-    /// The size of each volume.
-    pub volumes: BTreeMap<Uuid, u64>,
-    /// The named pool of each volume that has one.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub pools: BTreeMap<Uuid, String>,
-}
-
-impl Entity for OrphansRecord {
-    const KIND: &'static str = "Orphans";
-    const SCHEMA: u32 = 1;
-}
-
-impl Entity for DeletionRecord {
-    const KIND: &'static str = "Deletion";
-    const SCHEMA: u32 = 1;
-}
-
-/// An instance's status as reported by a node. Only that node writes it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GuestRecord {
-    /// `None` if no guest is running, and on older nodes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub platform: Option<Platform>,
-    /// Why the last requested change was rejected, leaving the instance unchanged.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub refusal: Option<String>,
-    /// The latest generation that the node has applied or given up on.
-    pub generation: u64,
-    pub state: GuestState,
-    /// A human-readable description of the current operation or failure.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub reason: String,
-    /// The progress of the current operation.
-    #[serde(default)]
-    pub percent: u8,
-    pub since_unix_ms: u64,
-    /// Whether QEMU does not answer, so that `state` is only the last known one.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_unresponsive: bool,
-}
-
-/// The observed state of a guest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum GuestState {
-    Preparing,
-    Running,
-    Paused,
-    Stopping,
-    Off,
-    Failed,
-}
-
-impl Entity for GuestRecord {
-    const KIND: &'static str = "Guest";
-    const SCHEMA: u32 = 1;
-}
-
-/// The store version up to which a node has applied the records.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeRecord {
-    /// The node's name in ChainFire.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub node: String,
-    pub version: Version,
-    pub reported_unix_ms: u64,
-}
-
-impl Entity for NodeRecord {
-    const KIND: &'static str = "Machine";
-    const SCHEMA: u32 = 1;
-}
-
-impl Machine for NodeRecord {
-    fn node(&self) -> &str {
-        &self.node
-    }
-
-    fn version(&self) -> Version {
-        self.version
-    }
-
-    fn newer(node: String, version: Version) -> Self {
-        Self { node, version, ..Self::default() }
-    }
-
-    fn stamped(self, unix_ms: u64) -> Self {
-        Self { reported_unix_ms: unix_ms, ..self }
-    }
 }

@@ -30,7 +30,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Specification of an instance.
 #[derive(Debug, Args)]
 pub(super) struct Launch {
-    /// Image name or ID, a name from `photon image catalog list`, volume:NAME to boot from a volume, or template:NAME to resume from a template.
+    /// Image name or ID, a name from `photon image catalog list`, volume:NAME to boot from a volume, or
+    /// template:NAME to resume from a template.
     #[arg(value_name = "IMAGE", value_parser = parse::source)]
     source: Source,
     #[command(flatten)]

@@ -58,7 +58,8 @@ export const cloneInstance = (instance) => ({
   text: "All disks are copied while the instance keeps running. The clone gets new addresses in the same networks.",
   fields: [NAME, { name: "off", label: "Do not start it yet", type: "checkbox" }],
   command: ({ name, off }) => photon("vm clone", [nameOf(instance), name], { off, "no-key": true }),
-  run: ({ name, off }, task) => transfer(task, "Clones/CloneInstance", { instance: instance.id, clone: { name, stays_off: off } }),
+  run: ({ name, off }, task) =>
+    transfer(task, "Clones/CloneInstance", { instance: instance.id, clone: { name, stays_off: off } }),
 });
 
 export const ISO_IMAGES = imageNames(({ format }) => format === "IMAGE_FORMAT_ISO");
@@ -105,7 +106,13 @@ export const launch = {
   label: "Launch instance",
   fields: [
     NAME,
-    { name: "image", label: "Image", required: true, options: launchableImages, hint: "A distribution's image is downloaded on first use." },
+    {
+      name: "image",
+      label: "Image",
+      required: true,
+      options: launchableImages,
+      hint: "A distribution's image is downloaded on first use.",
+    },
     ...sizeFields(1, 1024),
     { name: "disk", label: "Disk (GiB)", type: "number", hint: "Default: the image's size. Required for an ISO." },
     NETWORK,

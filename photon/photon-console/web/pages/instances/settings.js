@@ -68,7 +68,17 @@ export function editInstance(instance) {
     ...(instance.hardware ? hardwareSettings(instance.hardware) : []),
   ];
   /** @param {Values} changes */
-  const send = ({ name, description, tags, recovers, deletion_protection, start_order, start_delay, shutdown_timeout, ...hardware }) =>
+  const send = ({
+    name,
+    description,
+    tags,
+    recovers,
+    deletion_protection,
+    start_order,
+    start_delay,
+    shutdown_timeout,
+    ...hardware
+  }) =>
     vm.call("Instances/UpdateInstance", {
       instance: instance.id,
       name,

@@ -5,4 +5,5 @@
 
 tutorial sh > tutorial.sh
 tutorial bash > visit.sh
+mirror_debian
 browse shop

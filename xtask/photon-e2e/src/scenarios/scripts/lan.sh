@@ -111,3 +111,12 @@ import_writer() {
     truncate -s 1M writer.raw
     photon image import writer.raw --name writer
 }
+
+# Serves the small guest as the catalog's debian:13, from a mirror at http://198.51.100.7.
+mirror_debian() {
+    local dir=mirror/cloud.debian.org/images/cloud/trixie/latest file=debian-13-genericcloud-amd64.qcow2
+    mkdir -p $dir
+    cp guest/disk.qcow2 $dir/$file
+    (cd $dir && sha512sum $file > SHA512SUMS)
+    at far busybox httpd -p 80 -h mirror
+}

@@ -3,12 +3,7 @@
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/lan.sh"
 
-dir=mirror/cloud.debian.org/images/cloud/trixie/latest
-file=debian-13-genericcloud-amd64.qcow2
-mkdir -p $dir
-cp guest/disk.qcow2 $dir/$file
-(cd $dir && sha512sum $file > SHA512SUMS)
-at far busybox httpd -p 80 -h mirror
+mirror_debian
 up
 photon image catalog update --mirror http://198.51.100.7/
 refused 'the catalog has debian:13, ' photon vm launch debian:99 web
@@ -17,7 +12,7 @@ refused 'the checksum of ubuntu:24.04 cannot be downloaded' photon vm launch ubu
 photon vm launch debian:13 web --memory 128M
 
 echo 'Another project gets the same image, but can neither delete it nor choose addresses.' >&2
-rm -r $dir
+rm -r mirror/*
 tenant shop
 as shop vm launch debian:13 --memory 128M --no-network --off
 as shop image catalog fetch debian:13
