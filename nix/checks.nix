@@ -119,7 +119,7 @@ assert unit.EnvironmentFile == "/run/secrets/photon";
 assert described ? "node.workers" && described ? "server.listen" && !(described ? "node.physical");
 assert builtins.all (service: !units.${service}.stopIfChanged) photoncloud.services;
 assert !(machine joining).systemd.services.photon.stopIfChanged;
-assert hasTools units.plasmavmc [ "bzip2" "gzip" "qemu" "swtpm" "xz" "zstd" ];
+assert hasTools units.plasmavmc [ "bzip2" "curl" "gzip" "qemu" "swtpm" "xz" "zstd" ];
 assert hasTools units.prismnet [ "iptables" "nftables" "wireguard-tools" ];
 assert lib.elem "pv*" (machine cloud).networking.dhcpcd.denyInterfaces;
 assert exemptsLinks (firewall { } cloud).extraCommands;

@@ -25,6 +25,7 @@ let
     bzip2 = [ "/bin/bzip2" ];
     clippy = [ ];
     coreutils = [ "/bin/kill" ];
+    curl = [ "/usr/bin/curl" ];
     gzip = [ "/bin/gzip" ];
     iproute2 = [ "/bin/ip" ];
     iptables = [ "/usr/sbin/iptables" ];
