@@ -15,14 +15,42 @@ at far busybox httpd -p 80 -h .
 photon lb create site --listen 8080 --member 198.51.100.7:80
 photon image import guest/disk.qcow2 --name small
 photon net create shop --subnet 10.1.0.0/24
-# An emulated guest takes a core while it boots, so they boot one at a time.
-for n in 1 2 3; do
-    photon vm launch small g$n --memory 128M --machine n$n --network shop,address=10.1.0.1$n --recovers
-    eventually inside g$n true
+# An emulated Linux takes a tenth of a core even when it is idle, so only n1 runs one. It pings ports on the others.
+import_writer
+photon vm launch small g1 --memory 128M --machine n1 --network shop,address=10.1.0.11 --recovers
+eventually inside g1 true
+for n in 2 3; do
+    photon vm launch writer g$n --memory 64M --machine n$n --network shop,address=10.1.0.2$n --recovers
+    guest "port$n" "n$n" default shop "10.1.0.1$n"
 done
-boots() { for n in 1 2 3; do photon vm exec g$n -- cat /proc/sys/kernel/random/boot_id || return; done; }
+boots() { inside g1 'cat /proc/sys/kernel/random/boot_id' && for n in 1 2 3; do qemu_of g$n || return; done; }
 eventually boots
 before=$(boots)
+
+# Until all nodes are upgraded, a guest outlives its lease by 8 s at most. Real nodes have their own CPUs, so here a
+# starting node and the processes that renew leases get priority.
+# shellcheck disable=SC2154 # pids is common.sh's.
+set_priorities() {
+    local node pid
+    for node in "${!pids[@]}"; do
+        for pid in "${pids[$node]}" $(children_of "${pids[$node]}"); do
+            case $(cat "/proc/$pid/comm") in
+                flaredb | plasmavmc) renice_threads -10 "$pid" ;;
+                *) renice_threads 0 "$pid" ;;
+            esac
+        done
+    done
+}
+# A thread may end meanwhile.
+renice_threads() { find "/proc/$2/task" -mindepth 1 -maxdepth 1 -printf '%f\n' | xargs renice --priority "$1" --pid &> /dev/null || true; }
+# with_priority COMMAND...
+with_priority() {
+    renice --priority -10 --pid $$ > /dev/null
+    "$@"
+    renice --priority 0 --pid $$ > /dev/null
+    set_priorities
+}
+set_priorities
 
 # Each takes a node's number and a serial number.
 s3() { at "n$1" curl -fs -m5 --aws-sigv4 aws:amz:us-east-1:s3 --user "$key" -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "127.0.0.1:9000/load/$2" "${@:3}"; }
@@ -51,12 +79,12 @@ settle
 PHOTON=$new
 for node in n3 n1 n2; do
     stop $node KILL
-    if [[ $node == n1 ]]; then up; else up_at $node; fi
+    if [[ $node == n1 ]]; then with_priority up; else with_priority up_at $node; fi
     settle
 done
 # The way of later upgrades.
 photon down --data n1 --keep-guests
-up
+with_priority up
 settle
 touch enough
 wait "${clients[@]}"
