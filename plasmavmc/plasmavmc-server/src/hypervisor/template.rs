@@ -84,7 +84,7 @@ impl Template {
     /// Returns the spec without the devices that the template lacks, which are hot-plugged later.
     pub(super) fn base_spec(&self, spec: &GuestSpec) -> GuestSpec {
         let disks = spec.disks.iter().take(usize::from(self.has_disk())).cloned().collect();
-        GuestSpec { disks, nics: Vec::new(), seed: None, cdrom: None, ..spec.clone() }
+        GuestSpec { disks, nics: Vec::new(), seed: None, cdrom: None, has_balloon: false, ..spec.clone() }
     }
 }
 

@@ -26,6 +26,8 @@ async fn uninitialized_clone_resumes_but_is_not_adopted() {
     let clone = GuestSpec { id: Uuid::now_v7(), disks: vec![fixture.disk()], ..spec.clone() };
     assert!(fixture.hypervisor.is_new(clone.id).unwrap());
     assert!(fixture.hypervisor.is_compatible(&clone, &template).unwrap());
+    let with_balloon = GuestSpec { has_balloon: true, ..clone.clone() };
+    assert!(fixture.hypervisor.is_compatible(&template.base_spec(&with_balloon), &template).unwrap());
     let guest = fixture.hypervisor.start_with_memory(&clone, Some(template.memory().unwrap())).await.unwrap();
     guest.monitor().load_device_state(template.state().unwrap()).await.unwrap();
     assert_eq!(guest.activity().await.unwrap(), Activity::Paused);

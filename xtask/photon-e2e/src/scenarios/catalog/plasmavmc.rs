@@ -19,6 +19,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    40 systems::full_node_stops_instances_and_deletes_their_data "root ip jq nft qemu-system-x86_64 qemu-img",
     Full Flaredb    45 systems::restore_is_applied_before_a_later_move "root ip jq nft qemu-system-x86_64 qemu-img",
     Full Flaredb   220 systems::hung_qemu_is_reported_stopped_and_recovered "root ip jq nft qemu-system-x86_64 qemu-img",
+    Full Flaredb    60 mixed_versions::guests_of_the_last_release_are_adopted_without_a_restart "root ip jq nft ping socat git qemu-system-x86_64 qemu-img busybox syslinux mcopy",
     Full Flaredb   468 systems::guest_migrates_ten_times_and_survives_failed_moves "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy socat" exclusive,
     Full Flaredb   125 systems::guest_installs_itself_from_an_iso_and_shows_its_screen "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy xorriso gvnccapture /usr/lib/ISOLINUX",
     Full Flaredb    65 systems::networks_attach_to_and_detach_from_instances "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy socat",

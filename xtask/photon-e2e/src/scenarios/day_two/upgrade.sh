@@ -28,14 +28,14 @@ eventually boots
 before=$(boots)
 
 # Until all nodes are upgraded, a guest outlives its lease by 8 s at most. Real nodes have their own CPUs, so here a
-# starting node and the processes that renew leases get priority.
+# starting node and the processes that renew leases get priority. Its first start finds FlareDB through ChainFire.
 # shellcheck disable=SC2154 # pids is common.sh's.
 set_priorities() {
     local node pid
     for node in "${!pids[@]}"; do
         for pid in "${pids[$node]}" $(children_of "${pids[$node]}"); do
             case $(cat "/proc/$pid/comm") in
-                flaredb | plasmavmc) renice_threads -10 "$pid" ;;
+                chainfire | flaredb | plasmavmc) renice_threads -10 "$pid" ;;
                 *) renice_threads 0 "$pid" ;;
             esac
         done

@@ -28,7 +28,7 @@ survives() {
     awk -v fault="$1" 'NR > 1 && $1 - last > most { most = $1 - last } { last = $1 } END { printf "%d %s\n", most * 1000, fault }' writes >> delays
     echo "$1: $(longest_wait < writes)" >> notes
 }
-signal_node() { ip netns pids "$1" | xargs kill "-$2" || true; }
+signal_node() { node_pids "$1" | xargs kill "-$2" || true; }
 set_link() { at router ip link set "to-$1" "$2"; }
 # TCP acknowledges the request before the link fails.
 cut_off_mid_write() {

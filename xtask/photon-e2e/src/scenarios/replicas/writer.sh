@@ -40,8 +40,6 @@ launch_writer() {
     was_copied_in_full 'the launch'
 }
 
-# process NODE PATTERN
-process() { ip netns pids "$1" | grep -xFf <(pgrep -f "$2"); }
 file_at() { echo "$1/plasmavmc/volumes/$volume.${2:-qcow2}"; }
 console() { echo "$primary/plasmavmc/guests/$id/console.log"; }
 acknowledged() { wc -l < "$(console)"; }

@@ -25,12 +25,22 @@ cable pc 20
 echo 'nameserver 192.168.1.1' > resolv.conf
 mount --bind resolv.conf /etc/resolv.conf
 
+# node_pids NODE: its processes. QEMU and its tools have network namespaces of their own, so their parents identify them.
+node_pids() {
+    local own parents
+    own=$(ip netns pids "$1")
+    parents=$(grep -xFf <(pgrep '^plasmavmc') <<< "$own" | paste -sd,) || true
+    { echo "$own" && if [[ -n $parents ]]; then pgrep -P "$parents"; fi; } | grep . | sort -un || true
+}
+# process NODE PATTERN: the IDs of its processes with such a command line.
+process() { node_pids "$1" | grep -xFf <(pgrep -f "$2"); }
+
 # Ends what runs in the namespaces that were made here, but for the script's own.
 end_all() {
     local processes
     [[ $1 != n1 ]] || return 0
     # A process may start another before it is killed.
-    while mapfile -t processes < <(ip netns pids "$1") && ((${#processes[@]} > 0)); do
+    while mapfile -t processes < <(node_pids "$1") && ((${#processes[@]} > 0)); do
         kill -KILL "${processes[@]}" 2> /dev/null || true
         wait_for_exit "${processes[@]}" || return
     done

@@ -30,7 +30,7 @@ launch adopted --recovers
 
 echo 'A QEMU hangs while PlasmaVMC restarts, and the others afterwards.' >&2
 freeze unadopted
-service=$(ip netns pids n1 | grep -xFf <(pgrep -f 'plasmavmc serve'))
+service=$(process n1 'plasmavmc serve')
 kill_and_wait "$service"
 eventually is_unknown unadopted
 eventually is_running adopted

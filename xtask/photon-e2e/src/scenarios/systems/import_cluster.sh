@@ -10,9 +10,14 @@ qemu-img convert guest/disk.qcow2 linux.raw
 head -c 8M /dev/urandom > data.raw
 printf '%s\n' 'name: web' 'memory: 192' 'scsihw: virtio-scsi-pci' 'net0: virtio=BC:24:11:00:00:01' > web.conf
 make_vma web.conf scsi0=linux.raw scsi1=data.raw > web.vma
-# tools NODE: the process IDs of its disk tools.
-tools() { ip netns pids "$1" | grep -xFf <(pgrep 'qemu-(nbd|img)'); }
-service() { ip netns pids "$1" | grep -xFf <(pgrep -f 'plasmavmc serve'); }
+# tools NODE: the process IDs of its disk tools, found by their open files. A tool that outlives its service counts too.
+tools() {
+    local pid
+    for pid in $(pgrep 'qemu-(nbd|img)'); do
+        if [[ -n $(find "/proc/$pid/fd" -lname "$PWD/$1/*" 2> /dev/null) ]]; then echo "$pid"; fi
+    done | grep .
+}
+service() { process "$1" 'plasmavmc serve'; }
 is_clean() { [[ -z $(inventory) ]] && fails tools n2; }
 
 # anonymous_kib PID...

@@ -46,8 +46,6 @@ goes_on() {
     has_all_blocks
 }
 other() { if [[ $(of web .machine) == n1 ]]; then echo n2; else echo n1; fi; }
-# process NODE PATTERN: the ids of this scenario's processes there.
-process() { ip netns pids "$1" | grep -xFf <(pgrep -f "$2"); }
 is_alone() { eventually of web '.destination == "" and .state == "RUNNING"' && eventually fails process "$(other)" "guest=$id"; }
 
 connect

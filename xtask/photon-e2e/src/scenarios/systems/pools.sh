@@ -9,7 +9,7 @@ mount -t tmpfs -o size=200M none medium
 spawn share bindfs -f exported share
 eventually mountpoint share
 up
-service() { ip netns pids "$1" | grep -xFf <(pgrep -f 'plasmavmc serve'); }
+service() { process "$1" 'plasmavmc serve'; }
 # restart NODE: `photon up` starts the service again, with the edited configuration.
 restart() { kill_and_wait "$(service "$1")"; }
 add_pool() { printf '[node.pools.%s]\npath = "%s"\ndisk_gib = 6\n' "$2" "$PWD/$2" >> "$1/config/plasmavmc.toml"; }

@@ -15,7 +15,7 @@ photon vm stop web --now
 photon vm export web written.raw
 fails grep -q before written.raw
 
-service=$(ip netns pids n2 | grep -xFf <(pgrep -f 'plasmavmc serve'))
+service=$(process n2 'plasmavmc serve')
 kill -STOP "$service"
 photon vm snapshot restore clean --no-wait
 photon vm move web n1 --no-wait

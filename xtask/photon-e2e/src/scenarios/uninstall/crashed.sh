@@ -56,7 +56,7 @@ eventually is_restored
 for id in "${attachments[@]}"; do
     eventually fails bpftool link show id "$id"
 done
-has_daemons() { ps -o comm= -p "$(ip netns pids n1 | paste -sd,)" | grep -E 'qemu|wireguard|plasmavmc'; }
+has_daemons() { ps -o comm= -p "$(node_pids n1 | paste -sd,)" | grep -E 'qemu|wireguard|plasmavmc'; }
 eventually fails has_daemons
 [[ -z $(find /sys/fs/cgroup -name "$instance") ]]
 
