@@ -52,7 +52,8 @@ at client ping -c 1 -W 10 "$(of web '.interfaces[0].addresses[0]')"
 echo 'The adopted guest gets a disk and a snapshot.' >&2
 photon vm volume create data --size 16M
 photon vm volume attach data web
-eventually inside web 'echo written | dd of=/dev/vdb conv=fsync'
+# Until the next boot, the seed is the second disk.
+eventually inside web 'test -b /dev/vdc; echo written | dd of=/dev/vdc conv=fsync'
 photon vm snapshot create web first
 [[ $(qemu_of web) == "$qemu" && $(boot_id) == "$booted" ]]
 
