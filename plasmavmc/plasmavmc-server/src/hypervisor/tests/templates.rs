@@ -12,6 +12,7 @@ impl Fixture {
         let dir = self.temp_dir.path().join("template");
         guest_dir::create_private_dir(&dir).unwrap();
         assert!(self.hypervisor.load_template(spec, &dir).await.unwrap().is_none());
+        fs::copy(&spec.disks[0].path, dir.join(TEMPLATE_DISK)).unwrap();
         self.hypervisor.save_template(&guest, memory, &dir).await.unwrap();
         self.hypervisor.load_template(spec, &dir).await.unwrap().unwrap()
     }

@@ -42,6 +42,7 @@ booted=$(boot_id)
 qemu=$(qemu_of web)
 fails is_confined
 
+# shellcheck disable=SC2154 # pids is common.sh's.
 kill -TERM "${pids[plasmavmc]}"
 wait "${pids[plasmavmc]}"
 serve_from n1/bin plasmavmc
