@@ -133,11 +133,8 @@ impl Reconciler {
         let fencing_time = Duration::from_secs(node.fencing_time_s);
         // During a takeover, the old process still renews the lease.
         let inherited_lease = LeaseFile::inherited(data_dir).filter(|_| !context.takeover.is_in_progress());
-        let renewal = lease::renew_during_startup(inherited_lease, &node_name, &editor, fencing_time);
-        let hypervisor = tokio::select! {
-            probed = Hypervisor::probe(node, data_dir) => probed?,
-            never = Box::pin(renewal) => match never {},
-        };
+        let renewal = lease::StartupRenewal::spawn(inherited_lease, &node_name, &editor, fencing_time);
+        let hypervisor = Hypervisor::probe(node, data_dir).await?;
         hypervisor.warn_of_emulation(node.accelerator, &context.health);
         hypervisor.warn_of_missing_confinement(&context.health);
         let host = host_record((node, config), data_dir, &hypervisor, context)?;
@@ -198,7 +195,7 @@ impl Reconciler {
             context.tasks.spawn("host", task);
             return Ok(reconciler);
         }
-        let task = run_reconciler(Arc::clone(&reconciler.services), host, plans, context.clone());
+        let task = run_reconciler(Arc::clone(&reconciler.services), host, plans, renewal, context.clone());
         context.tasks.spawn_critical("reconciler", task);
         Ok(reconciler)
     }
@@ -265,6 +262,7 @@ async fn run_reconciler(
     services: Arc<NodeServices>,
     host: HostRecord,
     mut plans: watch::Receiver<Arc<Plan>>,
+    renewal: lease::StartupRenewal,
     context: Context,
 ) {
     let takeover = context.takeover.clone();
@@ -276,7 +274,7 @@ async fn run_reconciler(
         }
         takeover.succeed().await;
         let turn = takeover.turn().await;
-        let lease = lease::spawn_tasks(&services, plans.clone());
+        let lease = lease::spawn_tasks(&services, plans.clone(), renewal);
         let plan = Arc::clone(&plans.borrow_and_update());
         (turn, lease, Workers::start(Arc::clone(&services), &plan).await)
     };

@@ -1,7 +1,7 @@
 //! Renews this node's lease while it has leased instances. [`crate::leases`] explains how this prevents an
 //! instance from running twice.
 
-use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use metadata_store::{Commit, MetadataStore as _, StoreError, Version, encode};
 use parking_lot::Mutex;
@@ -67,33 +67,46 @@ impl Lease {
     }
 }
 
-/// Renews an earlier process's lease until this future is dropped, because probing the hypervisor on a busy node
-/// can outlast the lease.
+/// Renews an earlier process's lease until this value is dropped or the desired state is loaded, because starting
+/// on a busy node can outlast the lease.
 ///
 /// A lost lease is not reacquired. A process that hangs or keeps failing at startup must not prevent a failover,
 /// so this is limited to the first attempt and to [`STARTUP_TIME_MAX`].
-pub(super) async fn renew_during_startup(
-    inherited: Option<LeaseFile>,
-    node: &str,
-    editor: &Editor,
-    fencing_time: Duration,
-) -> Infallible {
-    if let Some(file) = inherited
-        && file.begin_startup()
-    {
-        let lease = Lease::new(fencing_time);
-        let writer = LeaseWriter { node, editor, file, lease: &lease };
-        let _elapsed = timeout(STARTUP_TIME_MAX, writer.renew_until_lost()).await;
+pub(super) struct StartupRenewal(JoinSet<()>);
+
+impl StartupRenewal {
+    pub(super) fn spawn(
+        inherited: Option<LeaseFile>,
+        node: &str,
+        editor: &Editor,
+        fencing_time: Duration,
+    ) -> Self {
+        let mut task = JoinSet::new();
+        if let Some(file) = inherited
+            && file.begin_startup()
+        {
+            let node = node.to_owned();
+            let editor = editor.clone();
+            task.spawn(async move {
+                let lease = Lease::new(fencing_time);
+                let writer = LeaseWriter { node: &node, editor: &editor, file, lease: &lease };
+                let _elapsed = timeout(STARTUP_TIME_MAX, writer.renew_until_lost()).await;
+            });
+        }
+        Self(task)
     }
-    pending().await
 }
 
 /// Spawns the tasks that renew the lease and check the guards of leased guests. Dropping the returned set
 /// stops them.
-pub(super) fn spawn_tasks(services: &Arc<NodeServices>, plans: watch::Receiver<Arc<Plan>>) -> JoinSet<()> {
+pub(super) fn spawn_tasks(
+    services: &Arc<NodeServices>,
+    plans: watch::Receiver<Arc<Plan>>,
+    startup: StartupRenewal,
+) -> JoinSet<()> {
     services.hypervisor.lease_file().finish_startup();
     let mut tasks = JoinSet::new();
-    tasks.spawn(maintain_lease(Arc::clone(services), plans.clone()));
+    tasks.spawn(maintain_lease(Arc::clone(services), plans.clone(), startup));
     let services = Arc::clone(services);
     tasks.spawn(async move {
         loop {
@@ -111,9 +124,14 @@ pub(super) fn spawn_tasks(services: &Arc<NodeServices>, plans: watch::Receiver<A
     tasks
 }
 
-async fn maintain_lease(services: Arc<NodeServices>, mut plans: watch::Receiver<Arc<Plan>>) {
+async fn maintain_lease(
+    services: Arc<NodeServices>,
+    mut plans: watch::Receiver<Arc<Plan>>,
+    mut startup: StartupRenewal,
+) {
     services.editor.store().opened().await;
     drop(plans.wait_for(|plan| plan.version > Version::ABSENT).await);
+    startup.0.shutdown().await;
     let mut holder = LeaseHolder::new(services.lease.configured_time);
     loop {
         let plan = Arc::clone(&plans.borrow_and_update());
