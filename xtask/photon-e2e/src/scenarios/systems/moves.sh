@@ -58,13 +58,15 @@ done
 echo "ten moves: $(longest_wait < acknowledged)" >> notes
 prints 'ready: web' photon vm log web
 
+# has_guest_memory PID: whether the mapping of the guest's 192 MiB has begun to fill. QEMU's own memory varies by version.
+has_guest_memory() { awk '$1 == "Size:" { size = $2 } $1 == "Rss:" && size == 196608 && $2 > 10000 { found = 1 } END { exit !found }' "/proc/$1/smaps"; }
 # Holds a move up when the source has begun to send memory: the destination's QEMU is stopped.
 half_way() {
     is_alone
     from=$(of web .machine) to=$(other)
     photon vm move web --no-wait
     local deadline=$((SECONDS + 90))
-    until target=$(process "$to" "guest=$id") && (($(awk '/RssAnon/ { print $2 }' "/proc/$target/status") > 50000)); do ((SECONDS < deadline)); done
+    until target=$(process "$to" "guest=$id") && has_guest_memory "$target"; do ((SECONDS < deadline)); done
     kill -STOP "$target"
     eventually prints 'memory is being copied' of web .reason
 }
