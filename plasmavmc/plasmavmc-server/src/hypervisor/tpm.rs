@@ -7,6 +7,7 @@ use std::{
         fd::{AsRawFd as _, OwnedFd},
         unix::net::UnixStream,
     },
+    path::Path,
 };
 
 use super::{
@@ -18,6 +19,8 @@ use crate::images::tools::{GROUP, grant_tool_access};
 pub(super) const PROGRAM: &str = "swtpm";
 /// The name of the TPM's runtime directory, and the extension of its state file.
 const TPM_NAME: &str = "tpm";
+/// Under this profile, AppArmor refuses files from another mount namespace, such as the TPM's state.
+const APPARMOR_PROFILE: &str = "/etc/apparmor.d/usr.bin.swtpm";
 
 impl HypervisorInner {
     /// Starts the guest's TPM, if it has one, and returns QEMU's end of the control socket.
@@ -51,7 +54,7 @@ impl HypervisorInner {
             user: self.users.get_or_assign(spec.id)?,
             group: Some(GROUP),
             lease: None,
-            uses_namespaces: self.confinement_failure.is_none(),
+            uses_namespaces: self.confinement_failure.is_none() && !Path::new(APPARMOR_PROFILE).exists(),
         };
         let apply_limits = |guard| self.limits.set(spec.id, guard, ProcessLimits::for_guest(spec));
         self.guard.start(
