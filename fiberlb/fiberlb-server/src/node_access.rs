@@ -1,5 +1,5 @@
-//! Reports this node's bound ports to PrismNET, which opens them to guests. Also reports the subnets that
-//! members use, so that PrismNET keeps them.
+//! Reports this node's bound ports to PrismNET, which opens them to guests and to their project's webhooks.
+//! Also reports the subnets that members use, so that PrismNET keeps them.
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -77,8 +77,13 @@ fn report(node: &str, plan: &Plan, status: &NodeStatus) -> ReportBalancersReques
         address: if address.ip().is_unspecified() { String::new() } else { address.ip().to_string() },
         protocol,
         port: address.port().into(),
+        project_id: String::new(),
     };
-    let tcp = status.bound_tcp.iter().map(|address| listener(address, TCP));
+    let tcp = status.bound_tcp.iter().map(|address| {
+        let projects = plan.listeners_at(*address).map(|listener| listener.tenant.project.as_str());
+        let project_id = sole_project(projects).unwrap_or_default().to_owned();
+        BoundListener { project_id, ..listener(address, TCP) }
+    });
     let udp = status.bound_udp.iter().map(|address| listener(address, UDP));
     let members = plan.source.pools.values().flat_map(|pool| pool.members.values());
     let guests = members.filter_map(|member| member.guest).filter(|guest| guest.port.is_none());
@@ -89,5 +94,23 @@ fn report(node: &str, plan: &Plan, status: &NodeStatus) -> ReportBalancersReques
         addresses: status.node_addresses.iter().map(ToString::to_string).collect(),
         listeners: tcp.chain(udp).collect(),
         subnet_ids: subnets.iter().map(ToString::to_string).collect(),
+    }
+}
+
+/// Returns the project of a port's listeners, unless projects share the port by host name.
+fn sole_project<'a>(mut projects: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let first = projects.next()?;
+    projects.all(|project| project == first).then_some(first)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shared_port_has_no_sole_project() {
+        assert_eq!(sole_project(["shop", "shop"].into_iter()), Some("shop"));
+        assert_eq!(sole_project(["shop", "bank"].into_iter()), None);
+        assert_eq!(sole_project(std::iter::empty()), None);
     }
 }

@@ -15,6 +15,7 @@ mod description;
 mod index;
 mod prune;
 mod repository;
+mod servers;
 mod targets;
 mod usage;
 
@@ -27,6 +28,7 @@ pub(crate) use self::{
     index::DiskIndex,
     prune::Lock,
     repository::Repository,
+    servers::report_servers,
     targets::{LOCAL, Targets},
 };
 use crate::{hardware::Hardware, io_limits::IoLimits, networks::SavedPort};

@@ -13,7 +13,10 @@ mod saved;
 use std::{error::Error as _, str::FromStr, time::Duration};
 
 use photon_runtime::{ClientTls, ConfigError, Context, client::ClientError, errors::chain};
-use prismnet_proto::v1::{networks_client::NetworksClient, ports_client::PortsClient};
+use prismnet_proto::v1::{
+    ReportBackupServersRequest, backup_servers_client::BackupServersClient, networks_client::NetworksClient,
+    ports_client::PortsClient,
+};
 use tonic::{Code, Response, Status, transport::Channel};
 
 pub(crate) use self::{orphans::OrphanPort, saved::SavedPort};
@@ -43,6 +46,13 @@ impl Networks {
         let endpoint = tls.endpoint(&config.api).map_err(config_error)?;
         let channel = endpoint.timeout(REQUEST_TIMEOUT).connect_lazy();
         Ok(Self { channel, api: config.api.clone(), tls })
+    }
+
+    /// Replaces the list of backup servers that PrismNET closes to guests.
+    pub(crate) async fn report_backup_servers(&self, endpoints: Vec<String>) -> Result<(), Status> {
+        let request = ReportBackupServersRequest { service: "plasmavmc".to_owned(), endpoints };
+        let mut client = BackupServersClient::new(self.channel.clone());
+        self.map_response(client.report_backup_servers(request).await).map(drop)
     }
 
     fn ports(&self) -> PortsClient<Channel> {

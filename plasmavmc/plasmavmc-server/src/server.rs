@@ -28,7 +28,7 @@ use plasmavmc_proto::{
 
 use crate::{
     api::{self, Api, Concurrency, DetachedTasks, InstanceLists, InstanceLocation, Peers, ec2::Ec2},
-    backups::Targets,
+    backups::{Targets, report_servers},
     catalog::Downloads,
     config::{Config, Ec2Config},
     desired_state::DesiredState,
@@ -173,6 +173,8 @@ pub(crate) async fn start(
     let peers = Peers::new(context);
     let detached_tasks = DetachedTasks::new(context.tasks.clone());
     let location = InstanceLocation::new(config);
+    let backups = Targets::new(store.clone(), config, account);
+    context.spawn_watcher("backup servers", report_servers(backups.clone(), networks.clone()));
     Ok(Api {
         editor,
         guests,
@@ -185,7 +187,7 @@ pub(crate) async fn start(
         peers,
         detached: detached_tasks,
         location,
-        backups: Targets::new(store.clone(), config, account),
+        backups,
         concurrency: Concurrency::default(),
         isolation,
     })

@@ -4,7 +4,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     ops::RangeInclusive,
 };
 
@@ -15,11 +15,23 @@ use uuid::Uuid;
 
 use crate::{
     metadata::{
-        isolation::{AccessRecord, BalancersRecord, ServicePorts},
+        isolation::{AccessRecord, BalancersRecord, Exception, ServicePorts},
         records::HostRecord,
     },
     plan::{hosts::NAT_HOST, port_range},
 };
+
+const TCP: u8 = 6;
+const UDP: u8 = 17;
+/// What stays open on a storage server, which may also be the LAN's router: DNS, DHCP, NTP and echo requests.
+const ROUTER_SERVICES: [(u8, RangeInclusive<u16>); 6] = [
+    (TCP, 53..=53),
+    (UDP, 53..=53),
+    (UDP, 67..=67),
+    (UDP, 123..=123),
+    (1, 0x0800..=0x08ff),
+    (58, 0x8000..=0x80ff),
+];
 
 /// The records that decide node access.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -35,6 +47,53 @@ impl AccessState {
         let links = self.hosts.values().flat_map(|host| &host.links);
         links.flat_map(|links| &links.exposure.networks).copied().collect()
     }
+
+    /// Returns the nodes' file servers and the servers of backup targets, unless they are nodes themselves.
+    pub(crate) fn storage_servers(&self) -> BTreeSet<IpAddr> {
+        let links = self.hosts.values().flat_map(|host| &host.links);
+        let file_servers = links.flat_map(|links| &links.exposure.file_servers);
+        let backup_servers = self.policy.backup_servers.values().flat_map(BTreeMap::values).flatten();
+        let nodes: BTreeSet<IpAddr> = self.hosts.values().flat_map(addresses).collect();
+        file_servers.chain(backup_servers).filter(|server| !nodes.contains(*server)).copied().collect()
+    }
+
+    /// Whether an address is in a private range or in a network of a node, unlike that of a public provider.
+    pub(crate) fn is_on_site(&self, address: IpAddr) -> bool {
+        let is_private = match address {
+            // Includes the shared address space of RFC 6598, which VPNs use.
+            IpAddr::V4(address) => address.is_private() || matches!(address.octets(), [100, 64..=127, ..]),
+            IpAddr::V6(address) => address.is_unique_local(),
+        };
+        let mut exposures = self.hosts.values().flat_map(|host| &host.links).map(|links| &links.exposure);
+        is_private
+            || exposures.any(|node| covers(&node.networks, address) || covers(&node.uplink_networks, address))
+    }
+
+    /// Whether a TCP connection to a node's address reaches only listeners of `project`, from any node.
+    pub(crate) fn is_own_listener(&self, project: &str, destination: SocketAddr) -> bool {
+        let address = destination.ip();
+        let service = (TCP, destination.port());
+        let wildcard = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), destination.port());
+        let is_owner = |node: &BalancersRecord| {
+            let is_specific = node.listeners.get(&address).is_some_and(|ports| ports.contains(&service));
+            let socket = if is_specific { destination } else { wildcard };
+            node.owners.get(&socket).is_some_and(|owner| owner == project)
+        };
+        let holders: Vec<_> =
+            self.balancers.values().filter(|node| node.addresses.contains(&address)).collect();
+        // A node that has the same address and no FiberLB would connect to another program.
+        let hosts = self.hosts.values().filter(|host| addresses(host).contains(&address)).count();
+        holders.len() >= hosts.max(1) && holders.into_iter().all(is_owner)
+    }
+}
+
+/// Traffic for which NAT keeps a source port below 1024.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PrivilegedTraffic {
+    pub(crate) destinations: BTreeSet<IpNet>,
+    /// `None` for all protocols and ports.
+    pub(crate) protocol: Option<u8>,
+    pub(crate) ports: RangeInclusive<u16>,
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +102,8 @@ pub(crate) struct Access {
     pub(crate) closed: BTreeSet<IpNet>,
     /// Closed if a node would forward the packet.
     pub(crate) closed_through_nodes: BTreeSet<IpNet>,
+    /// Servers such as NFS take a node's address with a low source port for root on that node.
+    pub(crate) privileged: Vec<PrivilegedTraffic>,
     /// Rules that open destinations, each optionally restricted to one project.
     rules: Vec<(Option<String>, Rule)>,
 }
@@ -65,15 +126,65 @@ impl Access {
             access.closed.extend(reserved.map(|(address, bits)| IpNet::new_assert(address, bits).trunc()));
             access.closed_through_nodes = state.node_networks();
         }
+        access.add_storage_servers(state);
         for ((protocol, port), destinations) in services(state, &owners) {
             access.allow(None, &destinations, Some(protocol), port..=port);
         }
         for exception in &state.policy.exceptions {
             let destinations = exception.destination.map_or_else(|| nodes.clone(), |prefix| [prefix].into());
             let ports = port_range(exception.protocol, exception.first_port, exception.last_port);
-            access.allow(exception.project.as_ref(), &destinations, exception.protocol, ports);
+            access.allow(exception.project.as_ref(), &destinations, exception.protocol, ports.clone());
+            let destinations = access.privileged_destinations(exception, destinations);
+            access.privileged.push(PrivilegedTraffic { destinations, protocol: exception.protocol, ports });
         }
         access
+    }
+
+    /// Call this after all other destinations are closed.
+    fn add_storage_servers(&mut self, state: &AccessState) {
+        let servers = state.storage_servers();
+        // A server that is blocked or in a closed network gets no openings.
+        let reachable = servers.iter().copied().filter(|server| !self.is_closed(*server, true));
+        let reachable: BTreeSet<IpNet> = reachable.map(IpNet::from).collect();
+        let is_closed = state.policy.is_storage_closed();
+        if is_closed {
+            self.closed.extend(servers.into_iter().map(IpNet::from));
+        }
+        if reachable.is_empty() {
+            return;
+        }
+        if is_closed {
+            for (protocol, ports) in ROUTER_SERVICES {
+                self.allow(None, &reachable, Some(protocol), ports);
+            }
+        } else {
+            // Guests that mount from these servers need their low ports.
+            let traffic = PrivilegedTraffic { destinations: reachable, protocol: None, ports: 0..=u16::MAX };
+            self.privileged.insert(0, traffic);
+        }
+    }
+
+    /// NAT cannot tell projects apart. An exception for one project therefore keeps low ports only where the
+    /// destination is closed to the others.
+    fn privileged_destinations(
+        &self,
+        exception: &Exception,
+        destinations: BTreeSet<IpNet>,
+    ) -> BTreeSet<IpNet> {
+        if exception.project.is_none() {
+            return destinations;
+        }
+        let mut overlaps = BTreeSet::new();
+        for closed in self.closed.iter().chain(&self.closed_through_nodes) {
+            for destination in &destinations {
+                if closed.contains(destination) {
+                    overlaps.insert(*destination);
+                } else if destination.contains(closed) {
+                    overlaps.insert(*closed);
+                }
+            }
+        }
+        overlaps
     }
 
     fn allow(
@@ -158,7 +269,7 @@ fn services(state: &AccessState, owners: &BTreeMap<IpAddr, usize>) -> BTreeMap<(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::{isolation::Exception, records::LinksRecord};
+    use crate::metadata::records::LinksRecord;
 
     fn ip(text: &str) -> IpAddr {
         text.parse().unwrap()
@@ -196,6 +307,91 @@ mod tests {
         let open =
             ["192.0.2.1", "192.0.2.2", "172.17.0.1"].map(|to| access.allows("shop", ip(to), Some((6, 22))));
         assert_eq!(open, [false, true, false]);
+    }
+
+    /// A closed cloud that mounts from 192.0.2.9 and from one of its nodes, and backs up to 10.0.0.9.
+    fn with_storage() -> AccessState {
+        let mut state = two_nodes();
+        state.policy.is_closed = true;
+        let links = state.hosts.get_mut("192.0.2.1").unwrap().links.as_mut().unwrap();
+        links.exposure.file_servers = [ip("192.0.2.9"), ip("192.0.2.2")].into();
+        let backup_servers = [("nas".to_owned(), [ip("10.0.0.9")].into())].into();
+        state.policy.backup_servers.insert("plasmavmc".to_owned(), backup_servers);
+        state
+    }
+
+    fn privileged(state: &AccessState) -> Vec<String> {
+        let destinations = Access::new(state).privileged.into_iter().flat_map(|traffic| traffic.destinations);
+        destinations.map(|prefix| prefix.to_string()).collect()
+    }
+
+    #[test]
+    fn upgraded_cloud_keeps_storage_servers_open_with_low_ports() {
+        let state = with_storage();
+        assert!(!Access::new(&state).is_closed(ip("192.0.2.9"), true));
+        assert_eq!(privileged(&state), ["10.0.0.9/32", "192.0.2.9/32"]);
+    }
+
+    #[test]
+    fn closed_storage_server_keeps_router_services_unless_blocked() {
+        let mut state = with_storage();
+        state.policy.closes_storage = true;
+        state.policy.blocked.insert("10.0.0.0/8".parse().unwrap());
+        let access = Access::new(&state);
+        assert!(access.is_closed(ip("192.0.2.9"), false));
+        assert!(access.allows("shop", ip("192.0.2.9"), Some((UDP, 53))));
+        assert!(!access.allows("shop", ip("192.0.2.9"), Some((TCP, 2049))));
+        assert!(!access.allows("shop", ip("192.0.2.9"), None));
+        assert!(!access.allows("shop", ip("10.0.0.9"), Some((UDP, 53))));
+        assert!(!access.allows("shop", ip("192.0.2.2"), Some((UDP, 53))));
+        assert!(privileged(&state).is_empty());
+    }
+
+    #[test]
+    fn exception_for_one_project_keeps_low_ports_only_to_closed_addresses() {
+        let mut state = with_storage();
+        state.policy.closes_storage = true;
+        let destination = Some("192.0.2.8/29".parse().unwrap());
+        let exception = Exception { destination, ..Exception::default() };
+        state.policy.exceptions = [Exception { project: Some("ops".to_owned()), ..exception.clone() }].into();
+        assert_eq!(privileged(&state), ["192.0.2.9/32"]);
+        state.policy.exceptions = [exception].into();
+        assert_eq!(privileged(&state), ["192.0.2.8/29"]);
+    }
+
+    #[test]
+    fn public_provider_is_not_on_site() {
+        let mut state = two_nodes();
+        let links = state.hosts.get_mut("192.0.2.1").unwrap().links.as_mut().unwrap();
+        links.exposure.uplink_networks.insert("192.0.2.0/24".parse().unwrap());
+        for address in ["10.9.9.9", "100.64.0.1", "fd00::1", "192.0.2.77"] {
+            assert!(state.is_on_site(ip(address)), "{address}");
+        }
+        for address in ["198.51.100.7", "100.128.0.1", "2001:db8::1"] {
+            assert!(!state.is_on_site(ip(address)), "{address}");
+        }
+    }
+
+    #[test]
+    fn listener_belongs_to_the_only_project_on_its_socket() {
+        let mut state = two_nodes();
+        let socket = |text: &str| text.parse::<SocketAddr>().unwrap();
+        let owners = [("[::]:8080", "shop"), ("192.0.2.50:8080", "bank")];
+        let report = BalancersRecord {
+            addresses: ["192.0.2.2", "192.0.2.50", "172.17.0.1"].map(ip).into(),
+            wildcard: [(TCP, 443), (TCP, 8080)].into(),
+            listeners: [(ip("192.0.2.50"), [(TCP, 8080)].into())].into(),
+            owners: owners.map(|(address, project)| (socket(address), project.to_owned())).into(),
+            ..BalancersRecord::default()
+        };
+        state.balancers.insert("second".to_owned(), report);
+        assert!(state.is_own_listener("shop", socket("192.0.2.2:8080")));
+        assert!(state.is_own_listener("bank", socket("192.0.2.50:8080")));
+        assert!(!state.is_own_listener("bank", socket("192.0.2.2:8080")));
+        for other in ["192.0.2.50:8080", "192.0.2.2:443", "192.0.2.2:22", "192.0.2.1:8080", "172.17.0.1:8080"]
+        {
+            assert!(!state.is_own_listener("shop", socket(other)), "{other}");
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 mod access;
 mod address_groups;
+mod backup_servers;
 mod explanations;
 mod failure;
 mod floating_ips;
@@ -54,6 +55,8 @@ pub(crate) struct Api {
     pub(crate) peers: Peers,
     /// Open once all nodes enforce node access and budgets.
     pub(crate) isolation: photon_runtime::feature_level::FeatureGate,
+    /// Open once all nodes are at the feature level `LAN_NETWORKS`.
+    pub(crate) lan_networks: photon_runtime::feature_level::FeatureGate,
     pub(crate) dns: photon_addresses::dns::Publisher,
     pub(crate) tunnels: std::sync::Arc<tunnels::Tunnels>,
 }

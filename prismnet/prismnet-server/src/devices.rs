@@ -17,6 +17,7 @@ mod forwarding;
 mod host;
 mod links;
 mod monitor;
+mod mounts;
 mod namespace;
 mod nat;
 mod netlink;
@@ -25,6 +26,7 @@ mod routes;
 mod service_namespace;
 mod steps;
 mod tap;
+mod uplink_memory;
 
 use std::{
     collections::BTreeMap,
@@ -39,7 +41,7 @@ use uuid::Uuid;
 use self::{deletion_queue::DeletionQueue, links::Links, namespace::NamespaceId, netlink::Netlink};
 pub(crate) use self::{
     error::DeviceError, host::inspect_host, links::LinkEvents, monitor::LinkMonitor, nat::NAT_LINK,
-    service_namespace::ServiceNamespace, steps::Purpose,
+    service_namespace::ServiceNamespace, steps::Purpose, uplink_memory::UplinkMemory,
 };
 use crate::{metadata::records::PlugRecord, plan::LocalPort};
 

@@ -103,10 +103,12 @@ pub(crate) fn start(
     context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(drops.clone())));
     let takeover = context.takeover.clone();
     let draining = context.shutdown.draining();
+    let uplink_memory = crate::devices::UplinkMemory::load(&config.data_dir);
     let host_task = host::publish(
         keys::host(&name),
         address,
         node.clone(),
+        uplink_memory.clone(),
         store.clone(),
         plans.clone(),
         takeover.clone(),
@@ -152,6 +154,7 @@ pub(crate) fn start(
         drops,
         Isolator::new(
             address,
+            uplink_memory,
             ledger,
             context.health.notice("node access"),
             context.health.notice("budgets"),

@@ -14,11 +14,12 @@ use photon_runtime::{
 use prismnet_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
-        address_groups_server::AddressGroupsServer, explanations_server::ExplanationsServer,
-        floating_ips_server::FloatingIpsServer, hosts_server::HostsServer, machines_server::MachinesServer,
-        networks_server::NetworksServer, node_access_server::NodeAccessServer, ports_server::PortsServer,
-        projects_server::ProjectsServer, routers_server::RoutersServer,
-        security_groups_server::SecurityGroupsServer, subnets_server::SubnetsServer,
+        address_groups_server::AddressGroupsServer, backup_servers_server::BackupServersServer,
+        explanations_server::ExplanationsServer, floating_ips_server::FloatingIpsServer,
+        hosts_server::HostsServer, machines_server::MachinesServer, networks_server::NetworksServer,
+        node_access_server::NodeAccessServer, ports_server::PortsServer, projects_server::ProjectsServer,
+        routers_server::RoutersServer, security_groups_server::SecurityGroupsServer,
+        subnets_server::SubnetsServer,
     },
 };
 
@@ -106,6 +107,7 @@ impl Service for PrismNet {
             data_plane: diagnostics,
             peers,
             isolation,
+            lan_networks: context.feature_gate(photon_runtime::feature_level::LAN_NETWORKS),
             dns,
             tunnels: Arc::default(),
         };
@@ -153,6 +155,7 @@ fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
         .streams(&["/photon.prismnet.v1.Hosts/OpenTunnel"])
         .service(HostsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(NodeAccessServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(BackupServersServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(NetworksServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(SubnetsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(PortsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))

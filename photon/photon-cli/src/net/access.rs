@@ -3,7 +3,9 @@
 use anyhow::Result;
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use photon_runtime::output::Row;
-use prismnet_proto::v1::{AccessException, AccessPolicy, GetAccessPolicyRequest, UpdateAccessPolicyRequest};
+use prismnet_proto::v1::{
+    AccessException, AccessPolicy, GetAccessPolicyRequest, NodeUplink, UpdateAccessPolicyRequest,
+};
 use serde::Serialize;
 
 use super::{
@@ -18,17 +20,18 @@ pub(super) const EXAMPLES: &str = "Examples:
   photon net access close
   photon net access allow nodes tcp:9100 --for monitoring
   photon net access allow 172.30.0.5 tcp:2049
-  photon net access block 192.168.1.0/24";
+  photon net access block 192.168.1.0/24
+  photon net access uplink node-1 br0";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// Show the closed destinations and the exceptions.
     Show,
-    /// Close the nodes and their other networks, except for load balancers, DNS and S3. Cuts off existing
-    /// connections.
+    /// Close the nodes, their other networks and their storage servers, except for load balancers, DNS and S3.
+    /// Cuts off existing connections.
     Close(Wait),
-    /// Let guests reach the nodes and their other networks.
-    Open(Wait),
+    /// Let guests reach the nodes, their other networks and their storage servers.
+    Open(Open),
     /// Add an exception for a closed or blocked destination.
     Allow(Exception),
     /// Remove an exception.
@@ -37,6 +40,28 @@ pub(super) enum Command {
     Block(Prefix),
     /// Remove a blocked prefix.
     Unblock(Prefix),
+    /// Change a node's uplink. Opens the networks behind it, and closes those behind other interfaces.
+    Uplink(Uplink),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Open {
+    /// Open only the servers of storage pools and backup targets.
+    #[arg(long)]
+    storage_only: bool,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Uplink {
+    /// The node's name.
+    node: String,
+    /// The interfaces that lead to the LAN or the internet.
+    #[arg(required = true, value_name = "INTERFACE")]
+    interfaces: Vec<String>,
+    #[command(flatten)]
+    wait: Wait,
 }
 
 #[derive(Debug, Args)]
@@ -100,6 +125,12 @@ fn rows(policy: AccessPolicy) -> Vec<AccessRow> {
     let state = if policy.closed { "closed" } else { "open" };
     let mut rows = vec![row("nodes".to_owned(), state)];
     rows.extend(policy.node_networks.into_iter().map(|network| row(network, state)));
+    let storage_state =
+        if policy.closed && policy.storage_closed { "closed (storage)" } else { "open (storage)" };
+    rows.extend(policy.storage_servers.into_iter().map(|server| row(server, storage_state)));
+    for NodeUplink { node, interfaces } in policy.uplinks {
+        rows.push(row(format!("{} of {node}", interfaces.join(", ")), "uplink"));
+    }
     rows.extend(policy.blocked_prefixes.into_iter().map(|prefix| row(prefix, "blocked")));
     for AccessException { destination, protocol, port_range_min, port_range_max, project } in
         policy.exceptions
@@ -119,8 +150,20 @@ pub(super) async fn run(command: Command, session: &Session) -> Result<()> {
             let policy = check_response(response, || "the access policy cannot be shown".to_owned())?;
             return Ok(session.output.rows(&rows(policy))?);
         }
-        Command::Close(wait) | Command::Open(wait) => {
-            request.closed = Some(matches!(command, Command::Close(_)));
+        Command::Close(wait) => {
+            request.closed = Some(true);
+            wait
+        }
+        Command::Open(Open { storage_only: true, wait }) => {
+            request.storage_closed = Some(false);
+            wait
+        }
+        Command::Open(Open { storage_only: false, wait }) => {
+            request.closed = Some(false);
+            wait
+        }
+        Command::Uplink(Uplink { node, interfaces, wait }) => {
+            request.uplink = Some(NodeUplink { node: node.clone(), interfaces: interfaces.clone() });
             wait
         }
         Command::Allow(exception) => {
@@ -141,7 +184,20 @@ pub(super) async fn run(command: Command, session: &Session) -> Result<()> {
         }
     };
     let response = client.update_access_policy(session.request(request)).await;
-    let policy = check_response(response, || "the access policy was not changed".to_owned())?;
+    let mut policy = check_response(response, || "the access policy was not changed".to_owned())?;
+    // A separate request, so that the nodes are closed even while one of them is down or not upgraded.
+    if matches!(command, Command::Close(_)) && !policy.storage_closed {
+        let request =
+            UpdateAccessPolicyRequest { storage_closed: Some(true), ..UpdateAccessPolicyRequest::default() };
+        let response = client.update_access_policy(session.request(request)).await;
+        if response.is_ok() || !policy.storage_servers.is_empty() {
+            policy =
+                check_response(response, || "the nodes are closed, but not the storage servers".to_owned())?;
+        }
+    }
+    if matches!(command, Command::Uplink(_)) && policy.uplinks.is_empty() {
+        anyhow::bail!("nothing was changed, because PrismNET is not upgraded yet");
+    }
     session.wait_until_applied(policy.version, wait).await?;
     Ok(session.output.rows(&rows(policy))?)
 }

@@ -5,6 +5,7 @@
 //! and renews it until it has a result. Every voter watches the run, and records a failure if it expires.
 
 mod checks;
+mod servers;
 #[cfg(test)]
 mod tests;
 mod timers;
@@ -30,10 +31,11 @@ use photon_runtime::{
     feature_level::{DISASTER_RECOVERY, FeatureGate, SECRET_ROTATION},
     next_tick,
 };
+use tokio::sync::watch;
 use tonic::Status;
 
 use self::timers::Timers;
-use crate::{JoinConfig, server::spawn_until_shutdown};
+use crate::{CONTEXT_FILE, JoinConfig, server::spawn_until_shutdown};
 
 const PREFIX: &str = photon_projects::layout::control::BACKUPS;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -63,6 +65,7 @@ pub(crate) struct Backups {
     upkeep_gate: FeatureGate,
     timers: Arc<Mutex<Timers>>,
     evidence: Arc<Mutex<Option<Evidence>>>,
+    endpoints: watch::Sender<servers::Endpoints>,
 }
 
 #[derive(Clone)]
@@ -85,6 +88,12 @@ impl Backups {
         let upkeep_gate = context.feature_gate(SECRET_ROTATION);
         let backups = Self { upkeep_gate, ..Self::new(store, node, &config.credentials, gate) };
         spawn_until_shutdown(context, "backups", backups.clone().watch(state_dir.to_owned()));
+        let tls = context.tls.as_ref().map(|tls| tls.client()).unwrap_or_default();
+        let context_file = config.credentials.with_file_name(CONTEXT_FILE);
+        context.spawn_watcher(
+            "backup servers",
+            servers::report(backups.endpoints.subscribe(), context_file, tls),
+        );
         backups
     }
 
@@ -97,6 +106,7 @@ impl Backups {
             upkeep_gate: FeatureGate::closed(),
             timers: Arc::default(),
             evidence: Arc::default(),
+            endpoints: watch::Sender::default(),
         }
     }
 
@@ -293,6 +303,10 @@ impl Backups {
             return Ok(last.clone());
         }
         let (state, version) = self.read_versioned().await?;
+        let endpoints = Some(servers::endpoints(&state));
+        if *self.endpoints.borrow() != endpoints {
+            self.endpoints.send_replace(endpoints);
+        }
         let check_problems = self.check_problems(&state).await?;
         Ok(last_read.insert(LastRead { state, check_problems, version, read_at: Instant::now() }).clone())
     }

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use lightningstor_client::{Account, S3, Trusted};
 use metadata_store::{Commit, MetadataStore as _, Write, encode};
 use photon_runtime::{SealingKeys, errors::chain};
+use tokio::sync::Notify;
 use tonic::{Code, Status};
 
 use super::Repository;
@@ -25,11 +26,17 @@ pub(crate) struct Targets {
     store: ServiceStore,
     config: Arc<Config>,
     local: Option<Arc<ImagesAccount>>,
+    changes: Arc<Notify>,
 }
 
 impl Targets {
     pub(crate) fn new(store: ServiceStore, config: &Config, local: Option<ImagesAccount>) -> Self {
-        Self { store, config: Arc::new(config.clone()), local: local.map(Arc::new) }
+        Self { store, config: Arc::new(config.clone()), local: local.map(Arc::new), changes: Arc::default() }
+    }
+
+    /// Waits until a clone of this handle has added or removed a target. For a single caller.
+    pub(super) async fn changed(&self) {
+        self.changes.notified().await;
     }
 
     pub(crate) async fn open(&self, name: &str) -> Result<Repository, Status> {
@@ -101,6 +108,7 @@ impl Targets {
             .commit(Commit { writes: vec![write], ..Commit::default() })
             .await
             .map_err(EditError::from)?;
+        self.changes.notify_one();
         Ok(())
     }
 

@@ -77,6 +77,7 @@ impl Api {
                 Err(status) => return Err(status),
             });
         }
+        self.mark_own_listeners(caller, queries, &mut members).await?;
         Ok(members)
     }
 

@@ -113,7 +113,7 @@ async fn all_rpcs_require_token_and_viewers_cannot_write() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 67, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 68, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         node.assert_requires_token(&path).await;
@@ -145,8 +145,13 @@ async fn other_projects_resources_are_invisible() {
             }
             // These RPCs take no project.
             "AwaitVersion" | "HearMachine" | "GetDefaults" => continue,
-            "SetDefaults" | "GetAccessPolicy" | "UpdateAccessPolicy" | "ReportBalancers"
-            | "GetEncryption" | "SetEncryption" => {
+            "SetDefaults"
+            | "GetAccessPolicy"
+            | "UpdateAccessPolicy"
+            | "ReportBalancers"
+            | "ReportBackupServers"
+            | "GetEncryption"
+            | "SetEncryption" => {
                 assert_eq!(node.status_code(&path, Some(other), "").await, Code::PermissionDenied);
                 continue;
             }

@@ -68,7 +68,11 @@ fn set_sysctl(path: &str, value: &str) -> io::Result<()> {
 
 /// Reads the node's addresses and networks, the MTU of the interface with `address`, and the MTUs of its
 /// physical networks.
-pub(crate) fn inspect_host(address: IpAddr, config: &NodeConfig) -> io::Result<LinksRecord> {
+pub(crate) fn inspect_host(
+    address: IpAddr,
+    config: &NodeConfig,
+    uplink: &super::UplinkMemory,
+) -> io::Result<LinksRecord> {
     let mut netlink = Netlink::open()?;
     let addresses = addressing::all_addresses(&mut netlink)?;
     let mtu = addresses
@@ -76,7 +80,7 @@ pub(crate) fn inspect_host(address: IpAddr, config: &NodeConfig) -> io::Result<L
         .and_then(|index| Link::find_by_index(&mut netlink, *index).ok())
         .map(|link| link.mtu);
     let all_routes = routes::read(&mut netlink)?;
-    let mut exposure = routes::exposure(&all_routes, addresses.get(&address).copied());
+    let mut exposure = uplink.survey(&mut netlink, &all_routes, addresses.get(&address).copied())?;
     exposure.services.extend(config.zones.iter().flat_map(|dns| [(TCP, dns.port()), (UDP, dns.port())]));
     exposure.services.extend(config.s3.map(|s3| (TCP, s3.port())));
     let mtus = config

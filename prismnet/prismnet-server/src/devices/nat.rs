@@ -3,6 +3,8 @@
 //! The program translates all guests to one address on a link to the node, which forwards and masquerades it
 //! like any other traffic. The node's routes therefore apply, and overlapping networks never collide in its
 //! connection tracking.
+//!
+//! Guests get no source ports below 1024, except for [`PrivilegedTraffic`].
 
 use std::{
     collections::BTreeSet,
@@ -16,18 +18,25 @@ use ipnet::IpNet;
 use prismnet_fabric::reserved::NAT_NETWORK;
 
 use super::{
-    INTERNAL_MTU, addressing, conntrack,
+    Devices, INTERNAL_MTU, addressing, conntrack,
     forwarding::{self, Forwarding},
     host,
     netlink::Netlink,
 };
-use crate::plan::hosts::{self, NAT_GUESTS, NAT_HOST};
+use crate::{
+    access::PrivilegedTraffic,
+    plan::hosts::{self, NAT_GUESTS, NAT_HOST},
+};
 
 /// The program's end of the link.
 pub(crate) const NAT_LINK: &str = "pn-nat";
 /// How often to check for, and restore, flushed firewall rules.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const LIST: &str = "list table ip prismnet";
+/// The protocols with ports: TCP, UDP, DCCP, SCTP and UDP-Lite.
+const PORT_PROTOCOLS: [u8; 5] = [6, 17, 33, 132, 136];
+/// The ruleset is one argument of `nft`, which Linux limits to 128 KiB. Further traffic gets high ports.
+const PRIVILEGED_RULES_BYTES_MAX: usize = 64 << 10;
 
 /// The node's side of NAT.
 #[derive(Debug, Default)]
@@ -39,19 +48,36 @@ pub(super) struct Nat {
     /// The installed rules, and how `nft` lists them.
     rules: String,
     listing: Vec<u8>,
+    privileged: Vec<PrivilegedTraffic>,
+    /// `privileged` has changed since the last successful check.
+    is_outdated: bool,
+}
+
+impl Devices {
+    /// Sets the traffic that keeps its low source ports. Returns true if [`Devices::activate`] must apply it.
+    pub(crate) fn set_privileged(&mut self, privileged: &[PrivilegedTraffic]) -> bool {
+        let has_changed = self.nat.privileged != privileged;
+        if has_changed {
+            self.nat.privileged = privileged.to_vec();
+            self.nat.is_outdated = true;
+        }
+        has_changed
+    }
 }
 
 impl Nat {
     /// Sets up or repairs the link's address, the firewall rules and forwarding.
     pub(super) fn ensure(&mut self, netlink: &mut Netlink, link: u32, vxlan_port: u16) -> io::Result<()> {
-        if self.last_check.is_some_and(|(index, time)| index == link && time.elapsed() < CHECK_INTERVAL) {
+        let is_recent =
+            self.last_check.is_some_and(|(index, time)| index == link && time.elapsed() < CHECK_INTERVAL);
+        if is_recent && !self.is_outdated {
             return Ok(());
         }
         let host_end = hosts::interface_index(NAT_NETWORK);
         host::configure(netlink, host_end, IpNet::new_assert(NAT_HOST, 30), INTERNAL_MTU)?;
         self.restricted.insert(host_end);
         let forwarding = Forwarding::find(netlink, &self.restricted)?;
-        let rules = ruleset(vxlan_port, &forwarding.interfaces);
+        let rules = ruleset(vxlan_port, &forwarding.interfaces, &self.privileged);
         let is_intact = run("nft", &[LIST]).is_ok_and(|listing| listing == self.listing);
         if !is_intact || rules != self.rules {
             run("nft", &[&rules])?;
@@ -71,6 +97,7 @@ impl Nat {
             }
         }
         self.last_check = Some((link, Instant::now()));
+        self.is_outdated = false;
         Ok(())
     }
 
@@ -98,12 +125,13 @@ fn forget_untranslated(netlink: &mut Netlink) -> io::Result<()> {
 /// - Packets to the VXLAN port, which other nodes would trust once they carry this node's address.
 /// - Packets from the VXLAN port, because a load balancer's late reply to one would be trusted too.
 /// - ICMP queries other than pings, which have no flow in the program and would escape the budget.
-fn ruleset(vxlan_port: u16, restricted: &BTreeSet<u32>) -> String {
+fn ruleset(vxlan_port: u16, restricted: &BTreeSet<u32>, privileged: &[PrivilegedTraffic]) -> String {
     let host_end = hosts::interface_index(NAT_NETWORK);
+    let masquerade = masquerade_rules(privileged);
     let mut rules = format!(
         "add table ip prismnet; flush table ip prismnet; \
          add chain ip prismnet postrouting {{ type nat hook postrouting priority srcnat; }}; \
-         add rule ip prismnet postrouting ip saddr {NAT_GUESTS} masquerade; \
+         {masquerade}; \
          add chain ip prismnet translated {{ type filter hook postrouting priority srcnat + 1; }}; \
          add rule ip prismnet translated iif {host_end} udp sport {vxlan_port} drop; \
          add chain ip prismnet forward {{ type filter hook forward priority filter; }}; \
@@ -120,6 +148,41 @@ fn ruleset(vxlan_port: u16, restricted: &BTreeSet<u32>) -> String {
         rules += &format!("; add rule ip prismnet forward iif {interface} oif != {interface} drop");
     }
     rules
+}
+
+/// Builds the rules that translate guests' packets. Plain `masquerade` keeps a low source port low.
+fn masquerade_rules(privileged: &[PrivilegedTraffic]) -> String {
+    let prefix = format!("add rule ip prismnet postrouting ip saddr {NAT_GUESTS}");
+    let mut rules = String::new();
+    for selector in privileged.iter().filter_map(selector) {
+        let rule = format!("{prefix} {selector} masquerade; ");
+        if rules.len() + rule.len() <= PRIVILEGED_RULES_BYTES_MAX {
+            rules += &rule;
+        }
+    }
+    let protocols = PORT_PROTOCOLS.map(|protocol| protocol.to_string()).join(", ");
+    format!(
+        "{rules}{prefix} meta l4proto {{ {protocols} }} th sport < 1024 masquerade to :1024-65535; \
+         {prefix} masquerade"
+    )
+}
+
+/// Returns the nftables match for the traffic, or `None` if it has no IPv4 destination or no ports.
+fn selector(traffic: &PrivilegedTraffic) -> Option<String> {
+    let ipv4: Vec<IpNet> = traffic.destinations.iter().copied().filter(|net| net.addr().is_ipv4()).collect();
+    if ipv4.is_empty() {
+        return None;
+    }
+    // A set must not have overlapping elements.
+    let prefixes: Vec<String> = IpNet::aggregate(&ipv4).iter().map(ToString::to_string).collect();
+    let destinations = format!("ip daddr {{ {} }}", prefixes.join(", "));
+    let Some(protocol) = traffic.protocol else { return Some(destinations) };
+    let first = traffic.ports.start();
+    let last = traffic.ports.end();
+    let ports = if first == last { first.to_string() } else { format!("{first}-{last}") };
+    PORT_PROTOCOLS
+        .contains(&protocol)
+        .then(|| format!("{destinations} meta l4proto {protocol} th dport {ports}"))
 }
 
 fn iptables(command: &str, direction: &str) -> io::Result<Vec<u8>> {
@@ -139,5 +202,42 @@ fn run(program: &str, arguments: &[&str]) -> io::Result<Vec<u8>> {
             "{program}: {}",
             String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default()
         ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn traffic(destinations: &[&str], protocol: Option<u8>) -> PrivilegedTraffic {
+        let destinations = destinations.iter().map(|prefix| prefix.parse().unwrap()).collect();
+        PrivilegedTraffic { destinations, protocol, ports: 2049..=2049 }
+    }
+
+    #[test]
+    fn only_privileged_traffic_precedes_the_port_limit() {
+        let rules = masquerade_rules(&[
+            traffic(&["192.0.2.9/32", "2001:db8::/64"], Some(6)),
+            traffic(&["10.0.0.0/8", "10.1.0.0/16"], None),
+            traffic(&["2001:db8::/64"], None),
+            traffic(&["192.0.2.9/32"], Some(1)),
+        ]);
+        let prefix = format!("add rule ip prismnet postrouting ip saddr {NAT_GUESTS} ");
+        let rules: Vec<_> = rules.split("; ").map(|rule| rule.strip_prefix(&prefix).unwrap()).collect();
+        let expected = [
+            "ip daddr { 192.0.2.9/32 } meta l4proto 6 th dport 2049 masquerade",
+            "ip daddr { 10.0.0.0/8 } masquerade",
+            "meta l4proto { 6, 17, 33, 132, 136 } th sport < 1024 masquerade to :1024-65535",
+            "masquerade",
+        ];
+        assert_eq!(rules, expected);
+    }
+
+    #[test]
+    fn ruleset_fits_in_one_argument() {
+        let privileged = vec![traffic(&["192.0.2.9/32"], Some(6)); 5_000];
+        let rules = ruleset(4789, &BTreeSet::new(), &privileged);
+        assert!(rules.len() < 128 << 10);
+        assert!(rules.contains("masquerade to :1024-65535"));
     }
 }

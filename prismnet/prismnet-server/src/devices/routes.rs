@@ -70,28 +70,41 @@ fn parse(body: &[u8]) -> Option<Route> {
     (is_routable(address) && !address.is_multicast()).then_some(route)
 }
 
-/// Classifies routes. `fallback` is the uplink of a node without a default route.
-pub(super) fn exposure(routes: &[Route], fallback: Option<u32>) -> Exposure {
-    // VPNs override the default route with two halves.
-    let is_default = |route: &&Route| route.destination.prefix_len() <= 1;
+/// VPNs override the default route with two halves.
+fn is_default(route: &Route) -> bool {
+    route.destination.prefix_len() <= 1
+}
+
+/// Returns the interfaces of the best default route.
+pub(super) fn default_interfaces(routes: &[Route]) -> &[u32] {
     let defaults =
-        routes.iter().filter(is_default).filter(|route| route.is_main && route.kind == RTN_UNICAST);
+        routes.iter().filter(|route| is_default(route) && route.is_main && route.kind == RTN_UNICAST);
     // NAT follows the IPv4 route. Of several, the others are backups, often on a management network.
     let best = defaults.min_by_key(|route| (route.destination.addr().is_ipv6(), route.metric));
-    let uplinks = best.map_or(fallback.as_slice(), |route| &route.interfaces);
+    best.map(|route| route.interfaces.as_slice()).unwrap_or_default()
+}
 
+/// Classifies routes, given the interfaces of the uplink.
+pub(super) fn exposure(routes: &[Route], uplinks: &[u32]) -> Exposure {
     let nat_link = IpNet::new_assert(NAT_HOST, 30);
     let mut local = Vec::new();
     let mut networks = Vec::new();
+    let mut uplink_networks = Vec::new();
     for route in routes.iter().filter(|route| !is_default(route) && !nat_link.contains(&route.destination)) {
         let is_uplink = route.interfaces.iter().any(|interface| uplinks.contains(interface));
         match route.kind {
             RTN_LOCAL | RTN_BROADCAST | RTN_ANYCAST => local.push(route.destination),
-            RTN_UNICAST if !is_uplink => networks.push(route.destination),
+            RTN_UNICAST if is_uplink => uplink_networks.push(route.destination),
+            RTN_UNICAST => networks.push(route.destination),
             _ => {}
         }
     }
-    Exposure { local: summarize(local), networks: summarize(networks), ..Exposure::default() }
+    Exposure {
+        local: summarize(local),
+        networks: summarize(networks),
+        uplink_networks: summarize(uplink_networks),
+        ..Exposure::default()
+    }
 }
 
 /// Returns at most [`PREFIXES_MAX`] prefixes that cover the given ones.
@@ -122,7 +135,10 @@ mod tests {
             is_main: true,
             metric,
         });
-        assert_eq!(exposure(&routes, Some(3)).networks, [routes[3].destination].into());
-        assert_eq!(exposure(&routes[2..], Some(3)).networks, [routes[2].destination].into());
+        assert_eq!(default_interfaces(&routes), [2]);
+        assert!(default_interfaces(&routes[2..]).is_empty());
+        assert_eq!(exposure(&routes, &[2]).networks, [routes[3].destination].into());
+        assert_eq!(exposure(&routes, &[2]).uplink_networks, [routes[2].destination].into());
+        assert_eq!(exposure(&routes, &[]).networks.len(), 2);
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use metadata_store::{MetadataStore as _, Scan, StoreError, Version};
-use photon_records::{read, scan_all};
+use photon_records::{read, scan_all, scan_keys};
 use photon_runtime::feature_level::FeatureGate;
 
 use super::{Change, EditError, Editor, transaction::Transaction};
@@ -11,11 +11,11 @@ use crate::{
     access::AccessState,
     metadata::{
         ServiceStore,
-        isolation::AccessRecord,
+        isolation::{AccessRecord, BackupServers},
         keys::{self, Kind},
     },
     quota::QuotaUsage,
-    spec::InvalidField,
+    spec::{InvalidField, quoted},
 };
 
 /// The limit for exceptions, and for blocked prefixes.
@@ -29,7 +29,11 @@ async fn read_policy(store: &ServiceStore) -> Result<(Version, AccessRecord), St
         return Ok(stored);
     }
     let networks = store.scan(&keys::kind_prefix(Kind::Network, None), 1, None).await?;
-    Ok((Version::ABSENT, AccessRecord { is_closed: networks.records.is_empty(), ..AccessRecord::default() }))
+    let is_new = networks.records.is_empty();
+    Ok((
+        Version::ABSENT,
+        AccessRecord { is_closed: is_new, closes_storage: is_new, ..AccessRecord::default() },
+    ))
 }
 
 /// The projects that have networks or ports.
@@ -72,6 +76,21 @@ impl Editor {
         Ok(policy.is_legacy(project))
     }
 
+    /// Replaces the backup servers that `service` has reported. Without a stored policy, nothing is written.
+    pub(crate) async fn set_backup_servers(
+        &self,
+        service: &str,
+        servers: BackupServers,
+    ) -> Result<(), StoreError> {
+        let Some(stored) = self.store().get(keys::ACCESS, Version::ABSENT).await? else { return Ok(()) };
+        let mut policy: AccessRecord = stored.decode()?;
+        policy.backup_servers.insert(service.to_owned(), servers);
+        policy.backup_servers.retain(|_, servers| !servers.is_empty());
+        let value = metadata_store::rewrite(keys::ACCESS, &policy, &stored.value)?;
+        self.store().compare_and_set(keys::ACCESS, stored.version, value).await?;
+        Ok(())
+    }
+
     /// Reads the policy with its version, and the nodes. Load balancers are omitted.
     pub(crate) async fn access(&self) -> Result<(Version, AccessState), StoreError> {
         let (version, policy) = read_policy(self.store()).await?;
@@ -98,9 +117,12 @@ impl Change for CloseNewCloud {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct UpdateAccess {
     pub(crate) is_closed: Option<bool>,
+    pub(crate) closes_storage: Option<bool>,
+    /// A node and its new uplink.
+    pub(crate) uplink: Option<(String, BTreeSet<String>)>,
     /// The exceptions and blocked prefixes to add.
     pub(crate) add: AccessRecord,
     pub(crate) remove: AccessRecord,
@@ -120,6 +142,15 @@ impl Change for UpdateAccess {
             policy.legacy_projects = Some(active_projects(transaction.records.store()).await?);
         }
         policy.is_closed = self.is_closed.unwrap_or(policy.is_closed);
+        policy.closes_storage = self.closes_storage.unwrap_or(policy.closes_storage);
+        if let Some((node, interfaces)) = &self.uplink {
+            let hosts = scan_keys(transaction.records.store(), Scan::under(keys::host(""))).await?;
+            if !hosts.contains(&keys::host(node)) {
+                return Err(InvalidField::new("uplink.node", quoted(node), "the name of a node").into());
+            }
+            policy.uplinks.retain(|node, _| hosts.contains(&keys::host(node)));
+            policy.uplinks.insert(node.clone(), interfaces.clone());
+        }
         policy.exceptions = &(&policy.exceptions - &self.remove.exceptions) | &self.add.exceptions;
         policy.blocked = &(&policy.blocked - &self.remove.blocked) | &self.add.blocked;
         let entries = policy.exceptions.len().max(policy.blocked.len());

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
 };
 
 use ipnet::IpNet;
@@ -18,9 +18,25 @@ pub(crate) struct AccessRecord {
     pub(crate) blocked: BTreeSet<IpNet>,
     /// The projects that had networks or ports before budgets existed. `None` until the policy is stored.
     pub(crate) legacy_projects: Option<BTreeSet<String>>,
+    /// `is_closed` also applies to storage servers. False in an upgraded cloud until an operator sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) closes_storage: bool,
+    /// The servers of backup targets, by the service that reported them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) backup_servers: BTreeMap<String, BackupServers>,
+    /// The interfaces that an operator has made uplinks, by node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) uplinks: BTreeMap<String, BTreeSet<String>>,
 }
 
+/// Addresses by host name.
+pub(crate) type BackupServers = BTreeMap<String, BTreeSet<IpAddr>>;
+
 impl AccessRecord {
+    pub(crate) fn is_storage_closed(&self) -> bool {
+        self.is_closed && self.closes_storage
+    }
+
     /// Whether the project keeps the limits of version 0.2 where it has no budget.
     pub(crate) fn is_legacy(&self, project: &str) -> bool {
         self.legacy_projects.as_ref().map_or(!self.is_closed, |projects| projects.contains(project))
@@ -51,10 +67,22 @@ pub(crate) type ServicePorts = BTreeSet<(u8, u16)>;
 pub(crate) struct Exposure {
     /// Destinations that the node accepts itself, including broadcast and anycast addresses.
     pub(crate) local: BTreeSet<IpNet>,
-    /// Networks behind other interfaces than the default route's.
+    /// Networks behind other interfaces than the uplink.
     pub(crate) networks: BTreeSet<IpNet>,
     /// DNS and S3, which stay open.
     pub(crate) services: ServicePorts,
+    /// Networks behind the uplink.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) uplink_networks: BTreeSet<IpNet>,
+    /// The names of the uplink's interfaces. Empty until the node has had a default route.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) uplinks: BTreeSet<String>,
+    /// The names of the best default route's interfaces.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) default_interfaces: BTreeSet<String>,
+    /// The servers of the node's network file systems.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) file_servers: BTreeSet<IpAddr>,
 }
 
 /// The last report of a FiberLB node.
@@ -67,6 +95,9 @@ pub(crate) struct BalancersRecord {
     pub(crate) wildcard: ServicePorts,
     pub(crate) listeners: BTreeMap<IpAddr, ServicePorts>,
     pub(crate) subnets: BTreeSet<Uuid>,
+    /// The projects that have a TCP port to themselves. `[::]` stands for `wildcard`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) owners: BTreeMap<SocketAddr, String>,
 }
 
 impl Entity for BalancersRecord {

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::{
     config::NodeConfig,
-    devices::inspect_host,
+    devices::{UplinkMemory, inspect_host},
     metadata::{ServiceStore, records::HostRecord},
     plan::Plan,
 };
@@ -21,6 +21,7 @@ pub(super) async fn publish(
     key: String,
     address: IpAddr,
     config: NodeConfig,
+    uplink: UplinkMemory,
     store: ServiceStore,
     mut plans: watch::Receiver<Arc<Plan>>,
     takeover: Takeover,
@@ -31,7 +32,7 @@ pub(super) async fn publish(
     let mut published = None;
     loop {
         // After a failed survey, the node's other addresses must stay closed.
-        links = inspect_host(address, &config).ok().or(links);
+        links = inspect_host(address, &config, &uplink).ok().or(links);
         let record = HostRecord { address, links: links.clone() };
         // An operator may delete the record, assuming that the node will not return. That changes the plan.
         let has_new_plan = plans.borrow_and_update().has_changed();

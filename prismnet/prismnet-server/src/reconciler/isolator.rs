@@ -18,11 +18,11 @@ use ring::digest::{SHA256, digest};
 use uuid::Uuid;
 
 use crate::{
-    access::{Access, AccessState},
+    access::{Access, AccessState, PrivilegedTraffic},
     budget::{Budget, Budgets, Ledger, Usage},
     config::NodeConfig,
     desired_state::Shared,
-    devices::{DeviceState, conntrack, inspect_host},
+    devices::{DeviceState, UplinkMemory, conntrack, inspect_host},
     metadata::records::{HostRecord, PlugRecord},
     plan::Plan,
 };
@@ -35,8 +35,12 @@ const ALL_PROJECTS: &str = "";
 pub(super) struct Isolator {
     pub(super) isolation: Isolation,
     pub(super) ledger: Ledger,
-    /// Warns the operator of open nodes.
+    pub(super) privileged: Vec<PrivilegedTraffic>,
+    /// Warns the operator of open nodes or storage servers, and of a default route beside the uplink.
     notice: Condition,
+    /// The problem and its fix, for `notice`.
+    warning: Option<(String, String)>,
+    uplink: UplinkMemory,
     /// Warns of projects that still have the limits of version 0.2.
     budget_notice: Condition,
     /// This node as last surveyed. The stored record lags, and does not change without the database.
@@ -53,11 +57,20 @@ pub(super) struct Isolator {
 }
 
 impl Isolator {
-    pub(super) fn new(address: IpAddr, ledger: Ledger, notice: Condition, budget_notice: Condition) -> Self {
+    pub(super) fn new(
+        address: IpAddr,
+        uplink: UplinkMemory,
+        ledger: Ledger,
+        notice: Condition,
+        budget_notice: Condition,
+    ) -> Self {
         Self {
             isolation: Isolation::default(),
             ledger,
+            privileged: Vec::new(),
             notice,
+            warning: None,
+            uplink,
             budget_notice,
             host: HostRecord { address, links: None },
             surveyed_at: None,
@@ -78,6 +91,9 @@ impl Isolator {
         device_state: &DeviceState,
         is_settled: bool,
     ) {
+        if plan.access.policy.uplinks.get(node).is_some_and(|interfaces| self.uplink.set(interfaces)) {
+            self.surveyed_at = None;
+        }
         let has_new_access = self.survey(config) || !self.access.ptr_eq(&plan.access);
         if has_new_access {
             self.access = plan.access.clone();
@@ -89,11 +105,9 @@ impl Isolator {
             self.compile_ports(plan, device_state, &budgets);
             self.ledger.set_budgets(budgets);
         }
-        if plan.access.policy.is_closed || plan.fabric.networks.is_empty() {
-            self.notice.ok();
-        } else {
-            self.notice
-                .warn("guests can reach the nodes and their other networks", "photon net access close");
+        match &self.warning {
+            Some((problem, fix)) if !plan.fabric.networks.is_empty() => self.notice.warn(problem, fix),
+            _ => self.notice.ok(),
         }
     }
 
@@ -108,7 +122,7 @@ impl Isolator {
             return false;
         }
         self.surveyed_at = Some(Instant::now());
-        match inspect_host(self.host.address, config) {
+        match inspect_host(self.host.address, config, &self.uplink) {
             Ok(links) => self.host.links.replace(links) != self.host.links,
             Err(error) => {
                 tracing::warn!(%error, "could not read the node's addresses and routes");
@@ -123,6 +137,7 @@ impl Isolator {
             state.hosts.insert(node.to_owned(), self.host.clone());
         }
         let access = Access::new(&state);
+        self.warning = warning(node, &state, &access);
         let projects = state.policy.exceptions.iter().filter_map(|exception| exception.project.as_deref());
         self.exceptions.clear();
         for project in projects.chain([ALL_PROJECTS]).collect::<BTreeSet<_>>() {
@@ -138,6 +153,7 @@ impl Isolator {
         let is_local =
             self.host.links.as_ref().is_some_and(|links| links.addresses.contains(&self.host.address));
         self.isolation.tunnel_source = is_local.then_some(self.host.address);
+        self.privileged = access.privileged;
         self.isolation.closed = access.closed;
         self.isolation.closed_through_nodes = access.closed_through_nodes;
     }
@@ -220,9 +236,59 @@ impl Isolator {
     }
 }
 
+/// Returns the most serious problem of node access, with its fix.
+fn warning(node: &str, state: &AccessState, access: &Access) -> Option<(String, String)> {
+    let close = "photon net access close".to_owned();
+    if !state.policy.is_closed {
+        return Some(("guests can reach the nodes and their other networks".to_owned(), close));
+    }
+    if let Some(server) = state.storage_servers().into_iter().find(|server| !access.is_closed(*server, true))
+    {
+        let problem = format!("guests can reach storage servers with a node's address, such as {server}");
+        return Some((problem, close));
+    }
+    let exposure = &state.hosts.get(node)?.links.as_ref()?.exposure;
+    let interface = exposure.default_interfaces.first()?;
+    if !exposure.default_interfaces.is_disjoint(&exposure.uplinks) {
+        return None;
+    }
+    let uplink = exposure.uplinks.first()?;
+    let problem = format!(
+        "the default route of {node} uses {interface} instead of the uplink {uplink}; \
+         the networks behind {interface} stay closed to guests"
+    );
+    Some((problem, format!("repair {uplink}, or run: photon net access uplink {node} {interface}")))
+}
+
 /// A nonzero number that is the same after a restart, because flows refer to it. Tenants cannot choose
 /// project IDs.
 fn account_number(project: &str) -> u32 {
     let hash = digest(&SHA256, project.as_bytes());
     hash.as_ref().first_chunk().map_or(1, |bytes| u32::from_be_bytes(*bytes).max(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::records::LinksRecord;
+
+    #[test]
+    fn warns_of_open_storage_servers_and_then_of_a_moved_default_route() {
+        let mut links = LinksRecord::default();
+        links.exposure.file_servers.insert("192.0.2.9".parse().unwrap());
+        links.exposure.uplinks.insert("eth0".to_owned());
+        links.exposure.default_interfaces.insert("eth1".to_owned());
+        let mut state = AccessState::default();
+        let host = HostRecord { address: "192.0.2.1".parse().unwrap(), links: Some(links) };
+        state.hosts.insert("n1".to_owned(), host);
+        let check = |state: &AccessState| warning("n1", state, &Access::new(state));
+
+        state.policy.is_closed = true;
+        assert!(check(&state).unwrap().0.ends_with("such as 192.0.2.9"));
+        state.policy.closes_storage = true;
+        assert!(check(&state).unwrap().1.ends_with("photon net access uplink n1 eth1"));
+        let links = state.hosts.get_mut("n1").unwrap().links.as_mut().unwrap();
+        links.exposure.uplinks.insert("eth1".to_owned());
+        assert_eq!(check(&state), None);
+    }
 }

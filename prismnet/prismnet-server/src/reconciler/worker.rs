@@ -224,6 +224,9 @@ impl Worker {
             None => self.reconcile_devices(link_events, is_due).inspect_err(|_error| self.devices = None)?,
         };
         self.isolator.update(&self.node_name, &self.config, plan, &device_state, is_settled);
+        let privileged = &self.isolator.privileged;
+        let has_new_nat = self.devices.as_mut().is_some_and(|devices| devices.set_privileged(privileged));
+        let is_settled = is_settled && !has_new_nat;
         let mut parts = self.tables.update(plan, &device_state);
         parts.extend(self.isolator.parts());
         self.truncated = capacity::fit(&mut parts, || plan.owners());

@@ -14,9 +14,10 @@ use uuid::Uuid;
 
 use super::{
     SERVICE_IPV6,
-    hosts::{self, HostNames},
+    hosts::{self, HostNames, Viewer},
 };
 use crate::{
+    desired_state::Records,
     metadata::records::{PortRecord, SubnetRecord},
     plan::{Net, Plan, Topology},
 };
@@ -30,6 +31,8 @@ pub(crate) struct GuestDirectory {
     devices: Arc<BTreeMap<Uuid, Device>>,
     /// The host names of every network that this node needs.
     networks: BTreeMap<Vni, Arc<HostNames>>,
+    /// The projects of the ports in `networks`, among others.
+    projects: Records<String>,
 }
 
 /// A client of the guest services: a port and its network.
@@ -45,7 +48,7 @@ impl GuestDirectory {
     /// Builds the directory for a new plan. Returns `None` if nothing has changed.
     pub(crate) fn next(&self, plan: &Plan, devices: &BTreeMap<Uuid, Device>) -> Option<Self> {
         let next = |(vni, (topology, net)): (&Vni, &(Arc<Topology>, Arc<Net>))| {
-            (*vni, HostNames::next(self.networks.get(vni), topology, net))
+            (*vni, HostNames::next(self.networks.get(vni), plan, topology, net))
         };
         let networks: BTreeMap<Vni, Arc<HostNames>> = plan.needed.iter().map(next).collect();
         let has_same_guests = |(vni, hosts): (&Vni, &Arc<HostNames>)| {
@@ -55,17 +58,18 @@ impl GuestDirectory {
         if has_same_devices && networks.iter().all(has_same_guests) {
             let guests = Arc::clone(&self.guests);
             let devices = Arc::clone(&self.devices);
-            return (!entries_ptr_eq(&self.networks, &networks)).then_some(Self {
+            return (!entries_ptr_eq(&self.networks, &networks)).then(|| Self {
                 guests,
                 devices,
                 networks,
+                projects: plan.projects.clone(),
             });
         }
         let guests = self.next_guests(plan, devices);
         let is_unchanged = entries_ptr_eq(&self.guests, &guests) && entries_ptr_eq(&self.networks, &networks);
         let guests = Arc::new(guests);
         let devices = Arc::new(devices.clone());
-        (!is_unchanged).then_some(Self { guests, devices, networks })
+        (!is_unchanged).then(|| Self { guests, devices, networks, projects: plan.projects.clone() })
     }
 
     fn next_guests(&self, plan: &Plan, devices: &BTreeMap<Uuid, Device>) -> BTreeMap<u32, Arc<Guest>> {
@@ -103,6 +107,10 @@ impl GuestDirectory {
             let is_unchanged = old.is_some_and(|old| Arc::ptr_eq(old, guest));
             (!is_unchanged).then(|| (*interface, &**guest, old.map(|old| &**old)))
         })
+    }
+
+    pub(super) fn viewer<'a>(&'a self, guest: &'a Guest) -> Viewer<'a> {
+        Viewer { project: guest.project.as_str(), projects: &self.projects }
     }
 
     /// Returns the networks whose names a guest may resolve: its own, and those that it reaches through

@@ -1,8 +1,8 @@
 //! Authoritative DNS (RFC 1035) for the names of ports. Pure.
 //!
-//! A guest can resolve the ports of its own network and of the networks that it reaches through routers.
-//! Queries in those networks' domains are not forwarded. Records have a TTL of zero, so a name disappears as
-//! soon as its port is deleted.
+//! A guest can resolve ports in its own network and in the networks that it reaches through routers, if they
+//! belong to its project or to the network's owner. Queries in those networks' domains are not forwarded.
+//! Records have a TTL of zero, so a name disappears as soon as its port is deleted.
 
 use std::net::IpAddr;
 
@@ -17,7 +17,7 @@ use domain::{
 
 use super::{
     directory::{Guest, GuestDirectory},
-    hosts::HostNames,
+    hosts::{HostNames, Viewer},
 };
 
 /// The largest UDP response that avoids IP fragmentation on any path.
@@ -55,19 +55,17 @@ pub(super) fn resolve(directory: &GuestDirectory, guest: &Guest, query: &[u8]) -
         return error_response(&query, Rcode::REFUSED);
     }
     let name = question.qname().to_string().to_ascii_lowercase();
+    let viewer = directory.viewer(guest);
     let lookup = match parse_reverse_name(&name) {
-        Some(address) => reverse_lookup(address, directory.visible_networks(guest)),
-        None => match lookup_addresses(&name, directory.visible_networks(guest)) {
-            None | Some(LocalLookup::NxDomain) if name == super::s3::NAME => {
-                let is_usable = |address: &IpAddr| {
-                    guest.addresses().any(|(guest_ip, _)| guest_ip.is_ipv4() == address.is_ipv4())
-                };
-                Some(LocalLookup::Addresses(
-                    prismnet_fabric::SERVICES.into_iter().filter(is_usable).collect(),
-                ))
-            }
-            lookup => lookup,
-        },
+        Some(address) => reverse_lookup(viewer, address, directory.visible_networks(guest)),
+        // No port or network domain can take this name.
+        None if name == super::s3::NAME => {
+            let is_usable = |address: &IpAddr| {
+                guest.addresses().any(|(guest_ip, _)| guest_ip.is_ipv4() == address.is_ipv4())
+            };
+            Some(LocalLookup::Addresses(prismnet_fabric::SERVICES.into_iter().filter(is_usable).collect()))
+        }
+        None => lookup_addresses(viewer, &name, directory.visible_networks(guest)),
     };
     let Some(lookup) = lookup else { return Some(Resolution::Forward) };
     let rcode = if matches!(lookup, LocalLookup::NxDomain) { Rcode::NXDOMAIN } else { Rcode::NOERROR };
@@ -143,7 +141,11 @@ fn finish_response(query: &Message<&[u8]>, reply: ResponseBuilder) -> Option<Vec
 }
 
 /// Looks up a name if it is in the domain of one of the networks. The first match wins.
-fn lookup_addresses<'a>(name: &str, networks: impl Iterator<Item = &'a HostNames>) -> Option<LocalLookup> {
+fn lookup_addresses<'a>(
+    viewer: Viewer<'_>,
+    name: &str,
+    networks: impl Iterator<Item = &'a HostNames>,
+) -> Option<LocalLookup> {
     let mut is_authoritative = false;
     for network in networks {
         let Some(host) = name.strip_suffix(network.domain()) else { continue };
@@ -154,9 +156,9 @@ fn lookup_addresses<'a>(name: &str, networks: impl Iterator<Item = &'a HostNames
         let Some(host) = host.strip_suffix('.') else { continue };
         // Organizations use their own subdomains of the default domain, and those must be forwarded.
         is_authoritative |= network.domain() != super::domain("") || !host.contains('.');
-        let addresses = network.addresses(host);
+        let addresses = network.addresses(viewer, host);
         if !addresses.is_empty() {
-            return Some(LocalLookup::Addresses(addresses.to_vec()));
+            return Some(LocalLookup::Addresses(addresses));
         }
     }
     is_authoritative.then_some(LocalLookup::NxDomain)
@@ -164,11 +166,12 @@ fn lookup_addresses<'a>(name: &str, networks: impl Iterator<Item = &'a HostNames
 
 /// Looks up the name of an address if it belongs to one of the networks.
 fn reverse_lookup<'a>(
+    viewer: Viewer<'_>,
     address: IpAddr,
     mut networks: impl Iterator<Item = &'a HostNames>,
 ) -> Option<LocalLookup> {
     let network = networks.find(|network| network.covers(address))?;
-    let name = network.name(address).map(|host| format!("{host}.{}.", network.domain()));
+    let name = network.name(viewer, address).map(|host| format!("{host}.{}.", network.domain()));
     Some(name.map_or(LocalLookup::NxDomain, LocalLookup::Name))
 }
 

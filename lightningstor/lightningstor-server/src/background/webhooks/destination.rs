@@ -1,10 +1,11 @@
 //! Resolves a webhook's host, and applies its project's network limits to the addresses.
 //!
 //! The limits are those of a load balancer's members: no node, no loopback or link-local address, and nothing
-//! that PrismNET closes to the project. A cloud without PrismNET has only the first limits. While PrismNET is
-//! unavailable, nothing is admitted.
+//! that PrismNET closes to the project. A node's port is admitted if only the project's own listeners hold it.
+//! A cloud without PrismNET has only the first limits. While PrismNET is unavailable, nothing is admitted.
 
 use std::{
+    collections::BTreeSet,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
     time::Duration,
@@ -19,7 +20,7 @@ use photon_runtime::{
 };
 use prismnet_proto::{
     hosts::NAT_HOST,
-    v1::{MemberQuery, ResolveMembersRequest, hosts_client::HostsClient},
+    v1::{MemberQuery, ResolveMembersRequest, ResolvedMember, hosts_client::HostsClient},
 };
 use tokio::{net::lookup_host, time::timeout};
 use tonic::Code;
@@ -72,12 +73,15 @@ impl Destinations {
             addresses.map(|address| SocketAddr::new(address.ip().to_canonical(), port)).collect();
         if let Some(project) = project {
             let targets: Vec<_> = addresses.iter().map(|address| final_address(address.ip())).collect();
-            self.check(project, &targets).await?;
+            self.check(project, &targets, port).await?;
         }
         Ok(addresses)
     }
 
-    async fn check(&self, project: &str, addresses: &[IpAddr]) -> Result<(), DestinationError> {
+    async fn check(&self, project: &str, addresses: &[IpAddr], port: u16) -> Result<(), DestinationError> {
+        if let Some(address) = addresses.iter().find(|address| !is_remote(**address)) {
+            return Err(node_refusal(*address));
+        }
         let processes = self.processes()?;
         let view = self.disks.cluster().view();
         let peers = view.disks.values().filter_map(|disk| disk.address.parse::<Uri>().ok());
@@ -86,14 +90,8 @@ impl Destinations {
         for uri in peers.chain(processes.iter().cloned()) {
             nodes.extend(unbracketed_host(&uri).parse::<IpAddr>().ok());
         }
-        if let Some(address) =
-            addresses.iter().find(|address| !is_remote(**address) || nodes.contains(address))
-        {
-            let reason =
-                format!("{address} is a node or not a remote host; only an operator may set such a URL");
-            return Err(DestinationError::Forbidden(reason));
-        }
-        self.ask_prismnet(processes, project, addresses).await
+        let verdicts = self.ask_prismnet(processes, project, addresses, port).await?;
+        admit(addresses, &nodes, &verdicts)
     }
 
     /// The URLs of the cloud's processes. A deployment that was configured by hand may have no list.
@@ -108,19 +106,25 @@ impl Destinations {
         }
     }
 
-    /// Asks the processes in turn until one answers as PrismNET.
+    /// Asks the processes in turn until one answers as PrismNET. Returns a verdict for each address, or none
+    /// in a cloud without PrismNET.
     async fn ask_prismnet(
         &self,
         mut processes: Vec<Uri>,
         project: &str,
         addresses: &[IpAddr],
-    ) -> Result<(), DestinationError> {
-        let Some((credentials, _)) = &self.cloud else { return Ok(()) };
+        port: u16,
+    ) -> Result<Vec<ResolvedMember>, DestinationError> {
+        let Some((credentials, _)) = &self.cloud else { return Ok(Vec::new()) };
         let has_usual_port = |uri: &Uri| uri.port_u16() == Some(PRISMNET_PORT);
         if processes.iter().any(has_usual_port) {
             processes.retain(has_usual_port);
         }
-        let query = |address: &IpAddr| MemberQuery { address: address.to_string(), ..MemberQuery::default() };
+        let query = |address: &IpAddr| MemberQuery {
+            address: address.to_string(),
+            protocol_port: port.into(),
+            ..MemberQuery::default()
+        };
         let request = ResolveMembersRequest {
             project: project.to_owned(),
             members: addresses.iter().map(query).collect(),
@@ -132,17 +136,39 @@ impl Destinations {
                 endpoint.map_err(|error| DestinationError::LimitsUnknown(chain(&error).to_string()))?;
             let mut client = HostsClient::new(endpoint.timeout(PRISMNET_TIMEOUT).connect_lazy());
             match client.resolve_members(request.clone()).await {
-                Ok(response) => {
-                    let mut errors = response.into_inner().members.into_iter().map(|member| member.error);
-                    let refusal = errors.find(|error| !error.is_empty());
-                    return refusal.map_or(Ok(()), |reason| Err(DestinationError::Forbidden(reason)));
-                }
+                Ok(response) => return Ok(response.into_inner().members),
                 Err(status) if status.code() == Code::Unimplemented => {}
                 Err(status) => failure = Some(format!("PrismNET is unavailable: {}", status.message())),
             }
         }
-        failure.map_or(Ok(()), |reason| Err(DestinationError::LimitsUnknown(reason)))
+        failure.map_or_else(|| Ok(Vec::new()), |reason| Err(DestinationError::LimitsUnknown(reason)))
     }
+}
+
+/// Refuses nodes and closed addresses, except where the port is the project's own listener.
+fn admit(
+    addresses: &[IpAddr],
+    nodes: &BTreeSet<IpAddr>,
+    verdicts: &[ResolvedMember],
+) -> Result<(), DestinationError> {
+    for (index, address) in addresses.iter().enumerate() {
+        match verdicts.get(index) {
+            Some(verdict) if verdict.is_own_listener => {}
+            _ if nodes.contains(address) => return Err(node_refusal(*address)),
+            Some(verdict) if !verdict.error.is_empty() => {
+                return Err(DestinationError::Forbidden(verdict.error.clone()));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn node_refusal(address: IpAddr) -> DestinationError {
+    DestinationError::Forbidden(format!(
+        "{address} is a node or not a remote host; only an operator may set such a URL, unless it has a node's \
+         LAN address and a port that only the project's load balancers use"
+    ))
 }
 
 fn unbracketed_host(uri: &Uri) -> &str {
@@ -170,6 +196,21 @@ fn is_remote(address: IpAddr) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn node_is_admitted_only_at_the_projects_own_listener() {
+        let node: IpAddr = "192.0.2.1".parse().unwrap();
+        let other: IpAddr = "192.0.2.9".parse().unwrap();
+        let nodes = BTreeSet::from([node]);
+        let open = ResolvedMember::default();
+        let closed = ResolvedMember { error: "closed".to_owned(), ..ResolvedMember::default() };
+        let own = ResolvedMember { is_own_listener: true, ..closed.clone() };
+        assert!(admit(&[node, other], &nodes, &[own.clone(), open.clone()]).is_ok());
+        assert!(admit(&[node, other], &nodes, &[own, closed]).is_err());
+        assert!(admit(&[node], &nodes, &[open]).is_err());
+        assert!(admit(&[node], &nodes, &[]).is_err());
+        assert!(admit(&[other], &nodes, &[]).is_ok());
+    }
 
     #[test]
     fn only_addresses_of_other_hosts_are_remote() {

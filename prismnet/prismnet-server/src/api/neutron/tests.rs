@@ -69,6 +69,7 @@ impl TestCloud {
         let records = Editor::new(store.clone(), AddressCache::follow(&store));
         let api = Api {
             isolation: photon_runtime::feature_level::FeatureGate::open(),
+            lan_networks: photon_runtime::feature_level::FeatureGate::open(),
             dns: photon_addresses::dns::Publisher::default(),
             tunnels: Arc::default(),
             editor: records,

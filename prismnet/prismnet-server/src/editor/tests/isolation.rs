@@ -90,3 +90,30 @@ async fn default_budgets_wait_for_the_upgrade_and_spare_existing_projects() {
     }
     assert!(!editor.access().await.unwrap().1.policy.is_closed);
 }
+
+#[tokio::test]
+async fn storage_servers_of_an_upgraded_cloud_stay_open_until_closed() {
+    let cloud = Cloud::new().await;
+    let editor = cloud.editor();
+    network(&editor, "shop", &NetworkSpec::default(), &[]).await;
+    assert!(editor.access().await.unwrap().1.policy.is_storage_closed());
+
+    // The policy as version 0.3 stored it.
+    let (version, _) = editor.access().await.unwrap();
+    let old = r#"{"is_closed":true,"exceptions":[],"blocked":[],"legacy_projects":[]}"#;
+    let old: crate::metadata::isolation::AccessRecord = serde_json::from_str(old).unwrap();
+    cloud.store.compare_and_set(keys::ACCESS, version, metadata_store::encode(&old).unwrap()).await.unwrap();
+    let servers = [("nas".to_owned(), ["10.0.0.9".parse().unwrap()].into())].into();
+    editor.set_backup_servers("plasmavmc", servers).await.unwrap();
+    let (_, state) = editor.access().await.unwrap();
+    assert_eq!(state.storage_servers().len(), 1);
+    assert!(!state.policy.is_storage_closed());
+
+    let close = UpdateAccess { closes_storage: Some(true), ..UpdateAccess::default() };
+    edit(&editor, "default", &close).await.unwrap();
+    assert!(editor.access().await.unwrap().1.policy.is_storage_closed());
+
+    let uplink = Some(("unknown".to_owned(), ["eth0".to_owned()].into()));
+    let error = edit_error(&editor, "default", &UpdateAccess { uplink, ..UpdateAccess::default() }).await;
+    assert!(error.starts_with("uplink.node"), "{error}");
+}

@@ -117,6 +117,47 @@ fn names_are_visible_only_across_routers() {
     assert_eq!(lookup(&directory, fixture.port, "db.internal", Rtype::A), nxdomain());
 }
 
+/// Adds a port of `project` to the fixture's network, which belongs to `shop`.
+fn add_named_port(fixture: &mut Fixture, project: &str, name: &str, dns_name: &str, address: &str) -> Uuid {
+    let port = fixtures::port((fixture.network, fixture.subnets[0]), address.parse().unwrap(), "host-1");
+    let port = PortRecord { name: name.to_owned(), dns_name: dns_name.to_owned(), ..port };
+    let id = Uuid::now_v7();
+    fixture.cloud.put(&keys::object(Kind::Port, project, id), &port);
+    id
+}
+
+#[test]
+fn guest_resolves_only_its_project_and_the_network_owner() {
+    let mut fixture = Fixture::new();
+    add_named_port(&mut fixture, "shop", "", "mail", "10.0.0.6");
+    add_named_port(&mut fixture, "shop", "", "wiki", "10.0.0.7");
+    let bank = add_named_port(&mut fixture, "bank", "db", "", "10.0.0.10");
+    add_named_port(&mut fixture, "bank", "", "wiki", "10.0.0.11");
+    let blog = add_named_port(&mut fixture, "blog", "", "db", "10.0.0.20");
+    add_named_port(&mut fixture, "blog", "", "mail", "10.0.0.21");
+    let directory = fixture.directory();
+    let find = |port, name: &str| lookup(&directory, port, name, Rtype::A);
+    assert_eq!(find(bank, "db.internal"), noerror("10.0.0.10"));
+    assert_eq!(find(blog, "db.internal"), noerror("10.0.0.20"));
+    assert_eq!(find(fixture.port, "db.internal"), nxdomain());
+    assert_eq!(find(bank, "mail.internal"), noerror("10.0.0.6"));
+    assert_eq!(find(bank, "wiki.internal"), noerror("10.0.0.11"));
+    assert_eq!(lookup(&directory, bank, "6.0.0.10.in-addr.arpa", Rtype::PTR), noerror("mail.internal."));
+    assert_eq!(lookup(&directory, bank, "20.0.0.10.in-addr.arpa", Rtype::PTR), nxdomain());
+}
+
+#[test]
+fn no_port_takes_the_name_s3() {
+    let mut fixture = Fixture::new();
+    let expected = lookup(&fixture.directory(), fixture.port, "s3.internal", Rtype::A);
+    add_named_port(&mut fixture, "shop", "s3", "", "10.0.0.6");
+    add_named_port(&mut fixture, "shop", "", "s3", "10.0.0.7");
+    let directory = fixture.directory();
+    let find = |name: &str, rtype| lookup(&directory, fixture.port, name, rtype);
+    assert_eq!(find("s3.internal", Rtype::A), expected);
+    assert_eq!(find("7.0.0.10.in-addr.arpa", Rtype::PTR), noerror("host-10-0-0-7.internal."));
+}
+
 #[test]
 fn oversized_udp_response_is_truncated() {
     let query = encode_query("example.org", Rtype::TXT);

@@ -17,7 +17,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   145 placement::restarted_node_catches_up_and_equal_nodes_fill_evenly "root ip python3 nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    78 placement::maintenance_keeps_objects_readable_and_postpones_the_rebuild "root ip jq nft qemu-system-x86_64 qemu-img" exclusive,
     Full Flaredb    21 objects::no_event_is_lost_when_the_receiver_or_the_server_is_killed "root ip python3",
-    Full Flaredb    38 objects::webhooks_stay_within_the_network_limits_of_their_project "root ip jq python3",
+    Full Flaredb    55 objects::webhooks_stay_within_the_network_limits_of_their_project "root ip jq python3 socat",
     Full Flaredb    18 objects::restic_repository_survives_its_append_only_key "root ip python3 restic",
     Full Embedded   33 objects::import_of_a_large_bucket_resumes_after_interruption "python3",
     Full Flaredb    29 objects::import_keeps_protection_and_replaces_lost_data "root ip python3 micromamba",

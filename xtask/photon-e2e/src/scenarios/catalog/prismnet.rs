@@ -10,6 +10,8 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Flaredb    11 networks::routers_connect_networks_and_floating_ips_reach_guests "root ip ping" timed,
     Gate Flaredb    24 networks::forwarding_survives_kills_takeovers_and_outage "root ip bpftool" timed,
     Gate Flaredb    10 isolation::nodes_are_closed_to_guests "root ip jq nft iptables socat qemu-system-x86_64 qemu-img",
+    Full Flaredb    40 isolation::guests_never_pass_as_their_node "root ip dig jq nft socat",
+    Full Flaredb    20 isolation::backup_servers_are_closed_to_guests "root ip jq nft socat",
     Full Flaredb    24 isolation::nodes_are_closed_on_external_networks "root ip dig jq nft ping socat",
     Gate Flaredb    15 isolation::encryption_hides_and_authenticates_guest_traffic "root ip nft ping jq socat python3 tcpdump wg wireguard-go qemu-system-x86_64 qemu-img",
     Full Flaredb    86 isolation::encryption_survives_faults_and_node_changes "root ip nft ping jq socat python3 tcpdump wg wireguard-go",

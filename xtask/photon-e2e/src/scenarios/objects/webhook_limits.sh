@@ -1,5 +1,6 @@
 #!/bin/bash
-# A project's webhook reaches a host on the LAN, but no node or blocked address, by any name or redirect.
+# A project's webhook reaches a host on the LAN, and its own instance behind its own listener, but no other port
+# of a node and no blocked address, by any name or redirect.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/lan.sh"
 
@@ -53,6 +54,28 @@ eventually upload_is_blocked
 photon net access unblock 192.168.1.20/32
 eventually is_delivered blocked
 [[ ! -s at-node ]]
+
+# A node's port is admitted only for the project whose listener holds it.
+as shop net create shop --subnet 10.1.0.0/24
+guest app n1 shop shop 10.1.0.10
+touch at-guest
+nsenter --net=/run/netns/app python3 "$RECEIVER" 10.1.0.10 8080 at-guest &
+as shop net group allow default tcp:8080 --from hosts
+as shop lb create hook --listen 8081/tcp --member port:app:8080
+as other lb create hook --listen 8082/tcp --member 192.168.1.20:8080
+eventually as other storage webhook set app --url http://192.168.1.10:8082/
+eventually set_hook http://192.168.1.10:8081/
+upload instance
+eventually grep -qF instance at-guest
+for url in 192.168.1.10:8082 192.168.1.10:8080 192.168.1.10:9000 127.0.0.1:8081; do
+    refused 'only an operator' set_hook "http://$url/"
+done
+as other storage webhook delete app --force
+as shop lb delete hook --cascade --yes
+upload_is_refused() { upload refused && fails_with '192.168.1.10 is a node'; }
+eventually upload_is_refused
+photon net port delete app --project shop --yes
+as shop net delete shop --yes
 
 # An operator may choose any address. A member who changes the webhook is limited again.
 photon storage webhook set app --project shop --url http://127.0.0.1:8080/
