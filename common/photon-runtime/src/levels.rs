@@ -1,7 +1,7 @@
 //! The numbers of the [feature levels](crate::feature_level).
 
 /// The feature level of this build. Raise it with each change that must wait for all nodes.
-pub const CURRENT: u32 = FAILOVER_CAPACITY;
+pub const CURRENT: u32 = LAN_NETWORKS;
 
 /// The level that adds the system project, name ownership, shared ports, closed nodes, project budgets and
 /// tunnel encryption.
@@ -30,3 +30,7 @@ pub const SECRET_ROTATION: u32 = 8;
 /// The level that adds capacity reserved for failover, changes to the image catalog, and an instance's start
 /// order, shutdown timeout, deletion protection and memory balloon.
 pub const FAILOVER_CAPACITY: u32 = 9;
+
+/// The level that adds LAN networks, port forwarding from a node's address, and the closing of storage servers
+/// to guests.
+pub const LAN_NETWORKS: u32 = 10;

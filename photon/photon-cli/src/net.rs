@@ -12,6 +12,7 @@ mod encryption;
 mod errors;
 mod floating_ip;
 mod flows;
+mod forward;
 mod graph;
 mod group;
 mod network;
@@ -45,12 +46,15 @@ const CREATE_EXAMPLES: &str = "Examples:
   photon net create shop --subnet 10.0.0.0/24 --nat true
   photon net create shop --subnet 10.0.0.0/24,fd00:1::/64 --mtu 1400
   photon net create office --subnet 192.0.2.0/24 --range 192.0.2.200-192.0.2.250 --external --physical office --vlan 7
+  photon net create home --lan
+  photon net create cameras --lan bond0 --vlan 30 --projects shop
   photon net create tools --subnet 10.1.0.0/24 --shared";
 
 const SUBNET_EXAMPLES: &str = "Examples:
   photon net subnet create shop 10.0.1.0/24
   photon net subnet create shop 10.0.1.0/24 --name printers --gateway none --range 10.0.1.10-10.0.1.99
   photon net subnet create shop fd00:2::/64 --ipv6-mode slaac
+  photon net subnet create shop 2001:db8:5::/64 --routed
   photon net subnet update printers --dns 10.0.0.53 --route 10.9.0.0/16=10.0.1.9
   photon net subnet list shop
   photon net subnet delete printers";
@@ -195,6 +199,9 @@ enum Command {
     /// Manage floating IPs (external addresses that can move between ports).
     #[command(subcommand, after_help = FLOATING_IP_EXAMPLES)]
     FloatingIp(floating_ip::FloatingIpCommand),
+    /// Forward ports of a node's address to a guest on it, which sees the client's address. Operators only.
+    #[command(subcommand, after_help = forward::EXAMPLES)]
+    Forward(forward::Command),
     /// Encrypt guest traffic between nodes with WireGuard. Operators only.
     #[command(subcommand, after_help = encryption::EXAMPLES)]
     Encryption(encryption::Command),
@@ -231,6 +238,7 @@ pub(crate) async fn run(net: Net, context: Option<&str>, output: Output, timeout
         Command::AddressGroup(command) => address_group::run(command, &session).await,
         Command::Router(command) => router::run(command, &session).await,
         Command::FloatingIp(command) => floating_ip::run(command, &session).await,
+        Command::Forward(command) => forward::run(command, &session).await,
         Command::Encryption(command) => encryption::run(command, &session).await,
         Command::Node(command) => node::run(command, &session).await,
     }

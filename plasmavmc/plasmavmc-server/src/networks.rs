@@ -5,6 +5,7 @@
 
 mod bindings;
 pub(crate) mod device;
+mod lan;
 mod lookup;
 mod orphans;
 mod ports;
@@ -19,7 +20,7 @@ use prismnet_proto::v1::{
 };
 use tonic::{Code, Response, Status, transport::Channel};
 
-pub(crate) use self::{orphans::OrphanPort, saved::SavedPort};
+pub(crate) use self::{lan::FROM_LAN, orphans::OrphanPort, saved::SavedPort};
 use crate::config::NetworksConfig;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -32,6 +32,48 @@ static __always_inline const struct settings *lookup_settings(void)
 	return bpf_map_lookup_elem(&settings, &index);
 }
 
+/* The length of the IP and transport headers, which GSO repeats in each segment. */
+#define GSO_HEADERS_BYTES(packet)                \
+	((packet)->transport_offset - ETH_HLEN + \
+	 ((packet)->key.protocol == IPPROTO_TCP ? (packet)->tcp_header_bytes : sizeof(struct udphdr)))
+
+/* Computes the number and total length of the packet's segments on the wire. */
+static __always_inline void count_segments(const struct __sk_buff *ctx, struct packet *packet)
+{
+	__u32 headers_bytes = GSO_HEADERS_BYTES(packet);
+	packet->segments = 1;
+	packet->segments_bytes = packet->bytes;
+	if (!ctx->gso_size || packet->bytes <= headers_bytes)
+		return;
+	packet->segments = (packet->bytes - headers_bytes + ctx->gso_size - 1) / ctx->gso_size;
+	packet->segments_bytes += (packet->segments - 1) * headers_bytes;
+}
+
+/*
+ * Parses an IP packet into the scratch space. `interface` is that of the sending port, or 0 if the packet is
+ * not from a local port. Returns NULL if the scratch space cannot be looked up.
+ */
+static __always_inline struct evaluation *begin_evaluation(struct __sk_buff *ctx,
+							   const struct settings *settings, __u32 interface)
+{
+	__u32 index = is_test_run(ctx);
+	struct evaluation *evaluation = bpf_map_lookup_elem(&scratch, &index);
+	if (!evaluation)
+		return NULL;
+	__builtin_memset(&evaluation->packet, 0, sizeof(evaluation->packet));
+	evaluation->packet.key.interface = interface;
+	evaluation->packet.tick = current_tick();
+	evaluation->packet.epoch = settings->epoch;
+	evaluation->packet.is_test_run = index;
+	if (ctx->mark == REINJECTED_MARK) {
+		evaluation->packet.is_reinjected = true;
+		ctx->mark = 0;
+	}
+	parse_packet(ctx, &evaluation->packet);
+	count_segments(ctx, &evaluation->packet);
+	return evaluation;
+}
+
 /* Multiplicative hashing to 16 bits (Knuth, The Art of Computer Programming, volume 3, §6.4). */
 static __always_inline __u32 hash16(__u32 number)
 {
@@ -323,7 +365,7 @@ static __noinline int evaluate_egress(struct __sk_buff *ctx, struct packet *pack
 	*delivery = (struct delivery){.from = key->local, .to = key->remote};
 	if (!route_to_next_hop(ctx, packet, port->network, delivery) &&
 	    (to_mac.bytes[0] & 1 || is_multicast_or_broadcast(&key->remote, is_ipv6))) {
-		bool is_vrrp = key->protocol == PROTOCOL_VRRP && !is_ipv6 && !packet->is_reinjected;
+		bool is_vrrp = key->protocol == PROTOCOL_VRRP && !packet->is_reinjected;
 		return is_vrrp && punt(ctx, REPLICATE, 0) ? TC_ACT_REDIRECT : drop(ctx, MULTICAST);
 	}
 	struct address services_ip = services_address(is_ipv6);
@@ -370,6 +412,8 @@ static __noinline int evaluate_egress(struct __sk_buff *ctx, struct packet *pack
 	struct flow *flow = lookup_flow(packet);
 	if ((flow || packet->is_test_run) && delivery->snat_network) {
 		delivery->nat_port = flow ? flow->delivery.nat_port : 0;
+		if (bpf_ntohs(key->local_port) < FIRST_UNPRIVILEGED_PORT && !is_icmp(packet))
+			packet->needs_high_port = passes_as_node(packet, delivery);
 		if (!within_snat_budget(packet, flow, delivery) || !allocate_snat_port(packet, delivery))
 			return drop(ctx, TOO_MANY_FLOWS);
 	} else if (packet->kind == KIND_ICMP_ERROR && delivery->snat_network) {

@@ -9,6 +9,7 @@
 
 #include "errors.h"
 #include "flows.h"
+#include "forwards.h"
 #include "rewrite.h"
 #include "routes.h"
 
@@ -72,6 +73,8 @@ static __noinline bool allocate_snat_port(const struct packet *packet, struct de
 	key.remote = delivery->from;
 	if (delivery->nat_port)
 		key.remote_port = delivery->nat_port;
+	else if (packet->needs_high_port && has_ports)
+		key.remote_port = random_port();
 	mapping.delivery.to = original->local;
 	mapping.delivery.nat_port = original->local_port;
 	mapping.delivery.interface = original->interface;
@@ -86,6 +89,9 @@ static __noinline bool allocate_snat_port(const struct packet *packet, struct de
 		 */
 		bool is_free = !existing && (!has_ports || delivery->snat_network == NAT_NETWORK ||
 					     attempt > PRIVILEGED_BLOCKS || !remote_block(key.remote_port));
+		/* A forwarded port is left to the flows that came in through it. */
+		if (is_free && delivery->snat_network == NAT_NETWORK && key.remote_port != delivery->nat_port)
+			is_free = !lookup_forward(key.protocol, key.remote_port);
 		if (is_own || (is_free && (packet->is_test_run || insert_flow(&key, &mapping, false)))) {
 			delivery->nat_port = key.remote_port;
 			return true;
@@ -94,7 +100,7 @@ static __noinline bool allocate_snat_port(const struct packet *packet, struct de
 			return false;
 		bool is_privileged = attempt < PRIVILEGED_ATTEMPTS_MAX &&
 				     bpf_ntohs(original->local_port) < FIRST_UNPRIVILEGED_PORT &&
-				     !is_icmp(packet);
+				     !is_icmp(packet) && !packet->needs_high_port;
 		key.remote_port = is_privileged ? random_privileged_port(attempt) : random_port();
 		if (!key.remote_port)
 			return false;
@@ -134,6 +140,11 @@ static __always_inline bool relay_snat_reply(const struct packet *packet, __be16
 	return true;
 }
 
+static __noinline bool route_to_address(__u32 network, const struct address *address, struct delivery *delivery)
+{
+	return route_to_port(network, address, delivery) == TARGET_PORT;
+}
+
 /*
  * Routes a reply to an SNAT address of `delivery->network`: to the port that has the mapping, or to another
  * node. `is_relayed` is true if the packet came from the overlay. Returns false if it is not such a reply.
@@ -158,7 +169,11 @@ static __noinline bool route_snat_reply(struct __sk_buff *ctx, const struct pack
 	const struct port *port = bpf_map_lookup_elem(&ports, &interface);
 	delivery->to = mapping->delivery.to;
 	delivery->nat_port = mapping->delivery.nat_port;
-	return port && route_to_port(port->network, &delivery->to, delivery) == TARGET_PORT;
+	if (!port)
+		return false;
+	/* The address of a network behind the guest has no endpoint, so the port's own stands in for it. */
+	return route_to_address(port->network, &delivery->to, delivery) ||
+	       route_to_address(port->network, is_zero(&port->ipv4) ? &port->ipv6 : &port->ipv4, delivery);
 }
 
 /*
@@ -294,6 +309,12 @@ static __always_inline bool is_external_source(__u32 external_network, __u32 net
 static __noinline bool should_proxy_at_uplink(__u32 network, const struct address *address)
 {
 	const struct endpoint *endpoint = lookup_endpoint(network, address);
+	/* Some providers resolve each address of a server's prefix instead of routing it. */
+	const struct route *route = network == ROUTED_NETWORK ? lookup_route(network, address, true) : NULL;
+	if (route && route->kind == ROUTE_NETWORK) {
+		endpoint = lookup_endpoint(route->network, address);
+		return endpoint && endpoint->kind == ENDPOINT_HERE && !is_local_node_address(address);
+	}
 	if (!endpoint || is_local_node_address(address) || bpf_map_lookup_elem(&machines, address))
 		return false;
 	if (endpoint->kind == ENDPOINT_FLOAT)

@@ -40,8 +40,10 @@
 #define BLOCKS_MAX (1 << 10)
 #define UPLINKS_MAX (1 << 10)
 #define CLOSED_MAX (1 << 20)
+#define FORWARDS_MAX (1 << 15)
 
 /* Reserved VNIs that belong to no project; see `prismnet_fabric::reserved`. */
+#define ROUTED_NETWORK 4093
 #define NAT_NETWORK 4094
 #define NODE_NETWORK 4095
 #define NEXT_HOPS (1 << 24)
@@ -428,7 +430,23 @@ struct uplink {
 	struct mac mac;
 	/* The interface has an IPv4 address. */
 	__u8 has_ipv4;
+	/* PrismNET made this VLAN interface for guests, so the node only resolves neighbours there. */
+	__u8 is_private;
+};
+
+/* A forwarded port of the node. */
+struct forward_key {
+	__be16 port;
+	__u8 protocol;
 	__u8 zero;
+};
+
+/* The guest's network, address and port. */
+struct forward {
+	__u32 network;
+	__be32 address;
+	__be16 port;
+	__u8 zero[2];
 };
 
 /* The slot in which a first fragment is tracked. */

@@ -40,6 +40,9 @@ TABLE(ports, BPF_MAP_TYPE_HASH, PORTS_MAX, __u32, struct port);
 TABLE(policies, BPF_MAP_TYPE_HASH, 2 * PORTS_MAX, __u32, struct policy);
 TABLE(closed, BPF_MAP_TYPE_LPM_TRIE, CLOSED_MAX, struct route_key, __u8);
 
+/* `src/forwards.rs` writes this table. */
+TABLE(forwards, BPF_MAP_TYPE_HASH, FORWARDS_MAX, struct forward_key, struct forward);
+
 /* User space creates and deletes these rows, and the program updates them. */
 TABLE(accounts, BPF_MAP_TYPE_HASH, 2 * PORTS_MAX, __u32, struct account);
 TABLE(meters, BPF_MAP_TYPE_HASH, 2 * PORTS_MAX, __u32, struct meter);
@@ -103,6 +106,14 @@ struct {
 	__type(key, struct service_client_key);
 	__type(value, struct address);
 } askers SEC(".maps");
+
+/* The tick at which a source address was last passed to the slow path, by interface and address. */
+struct {
+	__uint(type, BPF_MAP_TYPE_LRU_HASH);
+	__uint(max_entries, 1 << 10);
+	__type(key, struct endpoint_key);
+	__type(value, __u32);
+} sightings SEC(".maps");
 
 /* The number of dropped packets by reason. */
 struct {

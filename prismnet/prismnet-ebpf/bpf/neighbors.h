@@ -9,10 +9,13 @@
 
 #include "deliver.h"
 #include "port_security.h"
+#include "records.h"
 #include "rewrite.h"
 #include "routes.h"
 #include "slow_path.h"
 
+/* The interval at which an unknown source address is passed to the slow path. */
+#define SIGHTING_TICKS 10
 #define ARP_REQUEST 1
 #define ARP_REPLY 2
 /* The flags of a neighbour advertisement (RFC 4861 §4.4). */
@@ -85,6 +88,27 @@ static __noinline bool should_proxy(const struct port *port, __u32 interface, co
 	return !is_probe && lookup_route(port->network, target, is_ipv6);
 }
 
+/*
+ * Passes a solicitation to the slow path if the network could not deliver to its source yet, as with a
+ * container that never announces itself. Returns whether it did; the slow path then reinjects the frame.
+ */
+static __noinline bool punt_new_source(struct __sk_buff *ctx, const struct port *port,
+				       const struct address *from, const struct mac *mac)
+{
+	struct endpoint_key key = {port->network, *from};
+	const struct endpoint *endpoint = bpf_map_lookup_elem(&endpoints, &key);
+	if (is_test_run(ctx) ||
+	    (endpoint && (endpoint->interface != ctx->ingress_ifindex || mac_equal(&endpoint->mac, mac))))
+		return false;
+	key.network = ctx->ingress_ifindex;
+	__u32 tick = bpf_ktime_get_coarse_ns() >> TICK_BITS;
+	const __u32 *last_tick = bpf_map_lookup_elem(&sightings, &key);
+	if (ctx->mark == REINJECTED_MARK || (last_tick && tick - *last_tick < SIGHTING_TICKS))
+		return false;
+	bpf_map_update_elem(&sightings, &key, &tick, BPF_ANY);
+	return punt(ctx, CLAIM_AND_RETURN, 0);
+}
+
 /* Turns an ARP request into a reply that resolves its target to `mac`, and sends it back. */
 static __always_inline int reply_to_arp(struct __sk_buff *ctx, struct arp *arp, const struct mac *mac)
 {
@@ -130,6 +154,12 @@ static __noinline int evaluate_arp(struct __sk_buff *ctx)
 		return punt(ctx, CLAIM, 0) ? TC_ACT_REDIRECT : ignore(ctx);
 	if (arp->operation != bpf_htons(ARP_REQUEST) || !should_proxy(port, interface, &from, &target, false))
 		return ignore(ctx);
+	if (sender_ip && punt_new_source(ctx, port, &from, &mac))
+		return TC_ACT_REDIRECT;
+	frame = frame_of(ctx);
+	arp = HEADER_AT(&frame, ETH_HLEN, struct arp);
+	if (!arp)
+		return drop(ctx, FAILED);
 	const struct endpoint *neighbor = lookup_endpoint(port->network, &target);
 	if (neighbor && (neighbor->kind == ENDPOINT_HERE || neighbor->kind == ENDPOINT_THERE))
 		reply_mac = next_hop_mac(target_ip);
@@ -216,6 +246,9 @@ static __noinline int evaluate_ndp(struct __sk_buff *ctx, const struct packet *p
 		return punt(ctx, CLAIM, 0) ? TC_ACT_REDIRECT : ignore(ctx);
 	if (!is_solicitation || !should_proxy(port, interface, &packet->key.local, target, true))
 		return ignore(ctx);
+	bool is_global = !is_zero(&packet->key.local) && !is_link_local(&packet->key.local, true);
+	if (is_global && punt_new_source(ctx, port, &packet->key.local, &mac))
+		return TC_ACT_REDIRECT;
 	const struct mac reply_mac = network_mac();
 	return reply_to_solicitation(ctx, &packet->key.local, target, &reply_mac);
 }

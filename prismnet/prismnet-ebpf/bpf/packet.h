@@ -106,6 +106,8 @@ struct packet {
 	/* The packet has been through the slow path. */
 	bool is_reinjected;
 	bool is_from_uplink;
+	/* SNAT must give the packet an unprivileged port; see `passes_as_node`. */
+	bool needs_high_port;
 	/* The charges of the flow that the packet is about to create; see `within_budget`. */
 	__u8 charges;
 	__u32 account;

@@ -10,7 +10,20 @@
  * a dual licence, while the sources have the project's.
  */
 #include "evaluate.h"
+#include "lan.h"
 #include "vip.h"
+
+/*
+ * Restores an IPv6 VRRP advertisement from the unicast copy that the slow path has made. The copy is between
+ * the ports' fixed addresses, so that rules match it, and is followed by the sender's link-local address.
+ */
+static __noinline void restore_advertisement(struct __sk_buff *ctx, const struct packet *packet)
+{
+	const struct address group = {{bpf_htonl(0xff020000), 0, 0, bpf_htonl(0x12)}};
+	struct address from;
+	if (!bpf_skb_load_bytes(ctx, ETH_HLEN + packet->bytes, &from, sizeof(from)) && is_link_local(&from, true))
+		rewrite_addresses(ctx, packet, &from, &group, true);
+}
 
 /* Delivers a packet to a local port if its rules allow it. Reverses `packet->key` to that port's view. */
 static __always_inline int forward_to_port(struct __sk_buff *ctx, struct packet *packet,
@@ -25,13 +38,10 @@ static __always_inline int forward_to_port(struct __sk_buff *ctx, struct packet 
 		if (reason != ALLOWED)
 			return drop(ctx, reason);
 	}
+	if (packet->key.protocol == PROTOCOL_VRRP && packet->is_ipv6)
+		restore_advertisement(ctx, packet);
 	return within_bandwidth(ctx, delivery->interface, false) ? send_to_port(ctx, delivery) : ignore(ctx);
 }
-
-/* The length of the IP and transport headers, which GSO repeats in each segment. */
-#define GSO_HEADERS_BYTES(packet)                \
-	((packet)->transport_offset - ETH_HLEN + \
-	 ((packet)->key.protocol == IPPROTO_TCP ? (packet)->tcp_header_bytes : sizeof(struct udphdr)))
 
 /* Whether the packet exceeds the MTU. For a GSO packet, the size of a segment counts. */
 static __always_inline bool exceeds_mtu(const struct __sk_buff *ctx, const struct packet *packet, __u32 mtu)
@@ -48,43 +58,6 @@ static __always_inline bool is_unicast_from(const struct __sk_buff *ctx, const s
 	struct frame frame = frame_of(ctx);
 	const struct ethhdr *ethernet = HEADER_AT(&frame, 0, struct ethhdr);
 	return ethernet && mac_equal(mac, ethernet->h_source) && !(ethernet->h_dest[0] & 1);
-}
-
-/* Computes the number and total length of the packet's segments on the wire. */
-static __always_inline void count_segments(const struct __sk_buff *ctx, struct packet *packet)
-{
-	__u32 headers_bytes = GSO_HEADERS_BYTES(packet);
-	packet->segments = 1;
-	packet->segments_bytes = packet->bytes;
-	if (!ctx->gso_size || packet->bytes <= headers_bytes)
-		return;
-	packet->segments = (packet->bytes - headers_bytes + ctx->gso_size - 1) / ctx->gso_size;
-	packet->segments_bytes += (packet->segments - 1) * headers_bytes;
-}
-
-/*
- * Parses an IP packet into the scratch space. `interface` is that of the sending port, or 0 if the packet is
- * not from a local port. Returns NULL if the scratch space cannot be looked up.
- */
-static __always_inline struct evaluation *begin_evaluation(struct __sk_buff *ctx,
-							   const struct settings *settings, __u32 interface)
-{
-	__u32 index = is_test_run(ctx);
-	struct evaluation *evaluation = bpf_map_lookup_elem(&scratch, &index);
-	if (!evaluation)
-		return NULL;
-	__builtin_memset(&evaluation->packet, 0, sizeof(evaluation->packet));
-	evaluation->packet.key.interface = interface;
-	evaluation->packet.tick = current_tick();
-	evaluation->packet.epoch = settings->epoch;
-	evaluation->packet.is_test_run = index;
-	if (ctx->mark == REINJECTED_MARK) {
-		evaluation->packet.is_reinjected = true;
-		ctx->mark = 0;
-	}
-	parse_packet(ctx, &evaluation->packet);
-	count_segments(ctx, &evaluation->packet);
-	return evaluation;
 }
 
 /* Forwards a routed packet: checks the hop limit and the MTU, applies NAT, and sends it. */
@@ -308,6 +281,11 @@ static __always_inline int handle_uplink_ip(struct __sk_buff *ctx, const struct 
 	if (target == TARGET_GATEWAY && !packet->is_lost_fragment &&
 	    route_snat_reply(ctx, packet, delivery, false))
 		target = TARGET_PORT;
+	__be16 forwarded_port = 0;
+	if (target == TARGET_GATEWAY && network == NAT_NETWORK && route_forwarded_port(packet, delivery)) {
+		target = TARGET_PORT;
+		forwarded_port = packet->key.remote_port;
+	}
 	/* Discard other packets for the cloud's addresses. With IP forwarding, the stack would loop them. */
 	if (target != TARGET_PORT)
 		return is_for_node ? TC_ACT_UNSPEC : ignore(ctx);
@@ -318,7 +296,27 @@ static __always_inline int handle_uplink_ip(struct __sk_buff *ctx, const struct 
 	packet->is_from_uplink = true;
 	delivery->is_routed = delivery->network != network;
 	delivery->is_translated = needs_translation(packet, delivery);
-	return forward(ctx, packet, delivery, settings);
+	int action = forward(ctx, packet, delivery, settings);
+	if (forwarded_port)
+		bind_forwarded_flow(packet, forwarded_port);
+	return action;
+}
+
+/* Whether the frame that `prismnet_outside` has just evaluated serves the node's neighbour resolution. */
+static __always_inline bool resolves_neighbor(struct __sk_buff *ctx)
+{
+	__u32 index = 0;
+	__be16 operation = 0;
+	if (ctx->protocol == bpf_htons(ETH_P_ARP)) {
+		bpf_skb_load_bytes(ctx, ETH_HLEN + __builtin_offsetof(struct arp, operation), &operation, 2);
+		return operation == bpf_htons(ARP_REPLY);
+	}
+	const struct evaluation *evaluation = bpf_map_lookup_elem(&scratch, &index);
+	if (!evaluation || ctx->protocol != bpf_htons(ETH_P_IPV6) || evaluation->packet.is_malformed ||
+	    !is_link_control(&evaluation->packet))
+		return false;
+	__u8 type = icmp_type(&evaluation->packet);
+	return type == NEIGHBOR_SOLICITATION || type == NEIGHBOR_ADVERTISEMENT || type == MLD_QUERY;
 }
 
 /* Handles frames from an external network, at the ingress of its uplink. */
@@ -328,12 +326,17 @@ int prismnet_outside(struct __sk_buff *ctx)
 	const struct settings *settings = lookup_settings();
 	__u32 interface = ctx->ingress_ifindex;
 	const struct uplink *uplink = bpf_map_lookup_elem(&uplinks, &interface);
-	if (!settings || !uplink || ctx->vlan_present)
+	if (!settings || !uplink)
 		return TC_ACT_UNSPEC;
+	if (ctx->vlan_present)
+		return uplink->is_private ? TC_ACT_SHOT : TC_ACT_UNSPEC;
 	pull_headers(ctx);
+	int action = TC_ACT_UNSPEC;
 	if (ctx->protocol == bpf_htons(ETH_P_ARP))
-		return proxy_uplink_arp(ctx, uplink);
-	return is_ip(ctx) ? log_if_dropped(ctx, handle_uplink_ip(ctx, settings, uplink)) : TC_ACT_UNSPEC;
+		action = proxy_uplink_arp(ctx, uplink);
+	else if (is_ip(ctx))
+		action = log_if_dropped(ctx, handle_uplink_ip(ctx, settings, uplink));
+	return action == TC_ACT_UNSPEC && uplink->is_private && !resolves_neighbor(ctx) ? TC_ACT_SHOT : action;
 }
 
 /*

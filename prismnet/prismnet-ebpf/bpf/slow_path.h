@@ -20,6 +20,8 @@ enum task {
 	CLAIM,
 	/* Copy a VRRP advertisement to the port's peers. */
 	REPLICATE,
+	/* Record the source address of an ARP request or neighbour solicitation, and reinject the frame. */
+	CLAIM_AND_RETURN,
 };
 
 /* The header that precedes a punted frame. It has the size and EtherType position of an Ethernet header. */

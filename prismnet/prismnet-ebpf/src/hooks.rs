@@ -51,9 +51,15 @@ pub enum Hook {
 /// The program's entry points. The names are used in pin file names, where bpffs does not allow dots.
 const ENTRY_POINTS: [&str; 7] =
     ["guest", "overlay", "services", "outside", EXTERNAL_EGRESS, "to_vip", FROM_VIP];
-/// These two entry points attach at egress; all others attach at ingress.
 const EXTERNAL_EGRESS: &str = "asking";
 const FROM_VIP: &str = "from_vip";
+/// The entry points of LAN networks, which run before the others. They are loaded on first use, because each
+/// one delays the start.
+const LAN_ENTRY_POINTS: [&str; 4] = [FROM_LAN, TO_LAN, FROM_LAN_PORT, TO_LAN_PORT];
+pub(crate) const FROM_LAN: &str = "from_lan";
+pub(crate) const TO_LAN: &str = "to_lan";
+pub(crate) const FROM_LAN_PORT: &str = "from_lan_port";
+pub(crate) const TO_LAN_PORT: &str = "to_lan_port";
 
 impl Hook {
     fn entry_points(self) -> &'static [&'static str] {
@@ -78,7 +84,7 @@ pub(crate) struct Hooks {
 }
 
 /// Pairs of interface index and entry point name.
-type Attachments = BTreeSet<(u32, &'static str)>;
+pub(crate) type Attachments = BTreeSet<(u32, &'static str)>;
 
 impl Hooks {
     /// Loads the entry points and adopts the attachments that earlier processes pinned in `dir`.
@@ -88,17 +94,18 @@ impl Hooks {
         Ok(Self { dir, up_to_date: Attachments::new(), attached: None })
     }
 
-    /// Attaches the program to exactly these interfaces. Returns the errors by interface; one failure does
-    /// not affect the other interfaces.
+    /// Attaches the program exactly as `hooks` and `lans` say. Returns the errors by interface; one failure
+    /// does not affect the other interfaces.
     pub(crate) fn set(
         &mut self,
         program: &mut Ebpf,
         hooks: &BTreeMap<u32, Hook>,
+        lans: Attachments,
     ) -> Result<BTreeMap<u32, Error>, Error> {
         let desired = hooks.iter().flat_map(|(interface, hook)| {
             hook.entry_points().iter().map(move |entry_point| (*interface, *entry_point))
         });
-        let desired: Attachments = desired.collect();
+        let desired: Attachments = desired.chain(lans).collect();
         let attached = match self.attached.take() {
             Some(attached) => attached,
             None => self.read_pins()?,
@@ -106,18 +113,13 @@ impl Hooks {
         self.up_to_date.retain(|place| desired.contains(place) && attached.contains(place));
         let mut failures = BTreeMap::new();
         for (interface, name) in &desired - &self.up_to_date {
-            match attach(
-                entry_point_mut(program, name)?,
-                &self.pin_path(interface, name),
-                interface,
-                attach_type(name),
-            ) {
+            match attach(load_entry_point(program, name)?, &self.pin_path(interface, name), interface, name) {
                 Ok(()) => self.up_to_date.extend([(interface, name)]),
                 Err(error) => failures.extend([(interface, error)]),
             }
         }
         for (interface, name) in &attached - &desired {
-            detach(&self.pin_path(interface, name), interface, attach_type(name))?;
+            detach(&self.pin_path(interface, name), interface, name)?;
         }
         self.attached = failures.is_empty().then_some(desired);
         Ok(failures)
@@ -142,7 +144,8 @@ impl Hooks {
             let Some((name, interface)) = name.to_str().and_then(|name| name.split_once('-')) else {
                 continue;
             };
-            let entry_point = ENTRY_POINTS.into_iter().find(|entry_point| *entry_point == name);
+            let entry_point =
+                ENTRY_POINTS.into_iter().chain(LAN_ENTRY_POINTS).find(|entry_point| *entry_point == name);
             attached.extend(interface.parse::<u32>().ok().zip(entry_point));
         }
         Ok(attached)
@@ -153,19 +156,28 @@ impl Hooks {
     }
 }
 
-/// Loads all entry points into the kernel, which verifies them.
+/// Loads the entry points that every node needs into the kernel, which verifies them.
 pub(crate) fn load(program: &mut Ebpf) -> Result<(), Error> {
-    let load = |name| entry_point_mut(program, name)?.load().map_err(|error| Error::Program(Box::new(error)));
-    ENTRY_POINTS.into_iter().try_for_each(load)
+    ENTRY_POINTS.into_iter().try_for_each(|name| load_entry_point(program, name).map(drop))
 }
 
-fn entry_point_mut<'a>(program: &'a mut Ebpf, name: &'static str) -> Result<&'a mut SchedClassifier, Error> {
+fn load_entry_point<'a>(program: &'a mut Ebpf, name: &'static str) -> Result<&'a mut SchedClassifier, Error> {
+    let program_error = |error| Error::Program(Box::new(error));
     let entry_point = program.program_mut(&format!("prismnet_{name}")).ok_or(Error::Missing(name))?;
-    entry_point.try_into().map_err(|error| Error::Program(Box::new(error)))
+    let entry_point: &mut SchedClassifier = entry_point.try_into().map_err(program_error)?;
+    if entry_point.fd().is_err() {
+        entry_point.load().map_err(program_error)?;
+    }
+    Ok(entry_point)
+}
+
+/// Filters with a lower number run first.
+fn priority(entry_point: &str) -> u16 {
+    PRIORITY - u16::from(LAN_ENTRY_POINTS.contains(&entry_point))
 }
 
 fn attach_type(entry_point: &str) -> TcAttachType {
-    if matches!(entry_point, EXTERNAL_EGRESS | FROM_VIP) {
+    if matches!(entry_point, EXTERNAL_EGRESS | FROM_VIP | TO_LAN | TO_LAN_PORT) {
         TcAttachType::Egress
     } else {
         TcAttachType::Ingress
@@ -173,17 +185,12 @@ fn attach_type(entry_point: &str) -> TcAttachType {
 }
 
 /// Attaches the program to an interface, replacing any earlier version.
-fn attach(
-    program: &mut SchedClassifier,
-    pin: &Path,
-    interface: u32,
-    direction: TcAttachType,
-) -> Result<(), Error> {
+fn attach(program: &mut SchedClassifier, pin: &Path, interface: u32, entry_point: &str) -> Result<(), Error> {
     let attach_error = |source| Error::Attach { interface, source: Box::new(source) };
     let device = interface_name(interface).map_err(|error| attach_error(error.into()))?;
     let has_links = KernelVersion::current().is_ok_and(|version| version >= KernelVersion::new(6, 6, 0));
     if !has_links {
-        attach_filter(program, &device, direction).map_err(attach_error)?;
+        attach_filter(program, &device, entry_point).map_err(attach_error)?;
         return Ok(fs::create_dir_all(pin)?);
     }
     let pinned_link = PinnedLink::from_pin(pin)
@@ -196,7 +203,7 @@ fn attach(
     }
     // Remove any stale pin, such as that of a deleted interface.
     ignore_not_found(fs::remove_file(pin))?;
-    let id = create_link(program, &device, direction).map_err(attach_error)?;
+    let id = create_link(program, &device, entry_point).map_err(attach_error)?;
     let link: FdLink = program.take_link(id).map_err(attach_error)?.try_into()?;
     drop(link.pin(pin)?);
     Ok(())
@@ -207,11 +214,13 @@ fn attach(
 fn create_link(
     program: &mut SchedClassifier,
     device: &str,
-    direction: TcAttachType,
+    entry_point: &str,
 ) -> Result<SchedClassifierLinkId, ProgramError> {
     let start = Instant::now();
     loop {
-        match program.attach_with_options(device, direction, TcAttachOptions::TcxOrder(LinkOrder::default()))
+        let order =
+            if LAN_ENTRY_POINTS.contains(&entry_point) { LinkOrder::first() } else { LinkOrder::last() };
+        match program.attach_with_options(device, attach_type(entry_point), TcAttachOptions::TcxOrder(order))
         {
             Err(ProgramError::SyscallError(error))
                 if error.io_error.kind() == io::ErrorKind::AlreadyExists
@@ -225,16 +234,14 @@ fn create_link(
 }
 
 /// Attaches the program as a tc filter, replacing any earlier version.
-fn attach_filter(
-    program: &mut SchedClassifier,
-    device: &str,
-    direction: TcAttachType,
-) -> Result<(), ProgramError> {
-    let existing = SchedClassifierLink::attached(device, direction, PRIORITY, HANDLE, None)?;
+fn attach_filter(program: &mut SchedClassifier, device: &str, entry_point: &str) -> Result<(), ProgramError> {
+    let direction = attach_type(entry_point);
+    let priority = priority(entry_point);
+    let existing = SchedClassifierLink::attached(device, direction, priority, HANDLE, None)?;
     let id = program.attach_to_link(existing).or_else(|_not_attached| {
         // Filters need a clsact qdisc. Ignore errors: another program may have added it.
         drop(tc::qdisc_add_clsact(device));
-        let options = NlOptions { priority: PRIORITY, handle: HANDLE, classid: None };
+        let options = NlOptions { priority, handle: HANDLE, classid: None };
         program.attach_with_options(device, direction, TcAttachOptions::Netlink(options))
     })?;
     // Leak the handle so that the filter outlives the process.
@@ -242,12 +249,18 @@ fn attach_filter(
     Ok(())
 }
 
-fn detach(pin: &Path, interface: u32, direction: TcAttachType) -> Result<(), Error> {
+fn detach(pin: &Path, interface: u32, entry_point: &str) -> Result<(), Error> {
     if !pin.is_dir() {
         return Ok(ignore_not_found(fs::remove_file(pin))?);
     }
     if let Ok(device) = interface_name(interface) {
-        drop(SchedClassifierLink::attached(&device, direction, PRIORITY, HANDLE, None));
+        drop(SchedClassifierLink::attached(
+            &device,
+            attach_type(entry_point),
+            priority(entry_point),
+            HANDLE,
+            None,
+        ));
     }
     Ok(ignore_not_found(fs::remove_dir(pin))?)
 }

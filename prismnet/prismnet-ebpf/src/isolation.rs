@@ -18,7 +18,7 @@ use prismnet_fabric::{reserved::NAT_NETWORK, rows::SetNumber};
 use crate::{
     Error,
     layout::{Prefix, concat_padded, octets, prefix},
-    table::RawMap,
+    table::{RawMap, sync},
     tables::{table_error, take_map},
 };
 
@@ -213,25 +213,6 @@ fn policy_rows(isolation: &Isolation) -> BTreeMap<[u8; 4], [u8; 36]> {
         rows.insert(interface.to_ne_bytes(), value);
     }
     rows
-}
-
-/// Adds rows before it removes any, so that a destination is never open in between. Returns whether a row has
-/// changed.
-fn sync<S: RawMap>(
-    map: &mut S,
-    known: Option<BTreeMap<S::Key, S::Value>>,
-    desired: &BTreeMap<S::Key, S::Value>,
-) -> Result<bool, MapError> {
-    let actual = known.map_or_else(|| map.entries(), Ok)?;
-    for (key, value) in desired {
-        if actual.get(key) != Some(value) {
-            map.put(key, value)?;
-        }
-    }
-    for key in actual.keys().filter(|key| !desired.contains_key(key)) {
-        map.delete(key)?;
-    }
-    Ok(actual != *desired)
 }
 
 /// Creates missing counters at zero and removes idle ones that are not desired. Other counters keep their

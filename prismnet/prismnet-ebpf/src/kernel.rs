@@ -1,7 +1,7 @@
 //! The public interface to the loaded program and its tables.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     net::IpAddr,
     path::{Path, PathBuf},
@@ -16,9 +16,11 @@ use prismnet_fabric::{
 };
 
 use crate::{
-    Error, Hook, Inspector, Records, TestRun,
-    hooks::Hooks,
+    Error, Forward, Hook, Inspector, Lans, Records, TestRun,
+    forwards::ForwardMap,
+    hooks::{Attachments, Hooks},
     isolation::{Account, FlowTable, Isolation, IsolationMaps},
+    lans::LanMaps,
     layout::{FLOW_FORMAT, FORMAT},
     tables::{ROW_MAPS, STATE_MAPS, Tables, take_map},
     test_run::{Origin, Steps},
@@ -30,6 +32,8 @@ pub struct Kernel {
     program: Ebpf,
     tables: Tables,
     isolation: IsolationMaps,
+    lans: LanMaps,
+    forwards: ForwardMap,
     hooks: Hooks,
     steps: Steps,
     /// The pin directory.
@@ -64,9 +68,20 @@ impl Kernel {
         let mut program = load(&mut loader)?;
         let tables = Tables::from_program(&mut program)?;
         let isolation = IsolationMaps::new(&mut program)?;
+        let lans = LanMaps::new(&mut program)?;
+        let forwards = ForwardMap::new(&mut program)?;
         let steps = take_map(&mut program, "steps")?;
         let hooks = Hooks::new(&mut program, dir.join(HOOKS_DIR))?;
-        Ok(Self { program, tables, isolation, hooks, steps: Steps(steps), dir: dir.to_owned() })
+        Ok(Self {
+            program,
+            tables,
+            isolation,
+            lans,
+            forwards,
+            hooks,
+            steps: Steps(steps),
+            dir: dir.to_owned(),
+        })
     }
 
     /// Updates the tables to hold the rows of `parts`, and returns the number of changed rows. A part that is
@@ -86,6 +101,28 @@ impl Kernel {
             self.tables.next_epoch()?;
         }
         changed.map(drop)
+    }
+
+    /// Writes the LAN networks. The next [`Self::attach`] attaches the program to their interfaces.
+    pub fn set_lans(&mut self, lans: Lans) -> Result<(), Error> {
+        let has_changed = !self.has_lans(&lans);
+        self.lans.apply(lans)?;
+        if has_changed { self.tables.next_epoch() } else { Ok(()) }
+    }
+
+    /// Whether these LAN networks are the ones that were last set.
+    pub fn has_lans(&self, lans: &Lans) -> bool {
+        self.lans.is_desired(lans)
+    }
+
+    /// Returns the addresses that the guest at `interface` has from its LAN.
+    pub fn leases(&self, interface: u32) -> Result<BTreeSet<IpAddr>, Error> {
+        self.lans.leases(interface)
+    }
+
+    /// Writes the forwarded ports.
+    pub fn set_forwards(&mut self, forwards: &[Forward]) -> Result<(), Error> {
+        self.forwards.apply(forwards)
     }
 
     /// Returns the projects' usage by account number.
@@ -119,6 +156,8 @@ impl Kernel {
     pub fn begin_inspection(&mut self) -> Result<Option<Inspector>, Error> {
         self.hooks.invalidate_all();
         self.isolation.invalidate();
+        self.lans.invalidate();
+        self.forwards.invalidate();
         self.tables.inspector(&self.dir.join(rows_dir()))
     }
 
@@ -142,7 +181,7 @@ impl Kernel {
     /// # Errors
     /// The pin directory cannot be read or modified.
     pub fn attach(&mut self, hooks: &BTreeMap<u32, Hook>) -> Result<BTreeMap<u32, Error>, Error> {
-        let failures = self.hooks.set(&mut self.program, hooks)?;
+        let failures = self.hooks.set(&mut self.program, hooks, self.lans.attachments())?;
         if failures.is_empty() {
             self.remove_obsolete_tables()?;
         }
@@ -196,7 +235,7 @@ impl Kernel {
     /// A pin cannot be removed.
     pub fn remove(mut self) -> Result<(), Error> {
         self.hooks.invalidate_pins();
-        self.hooks.set(&mut self.program, &BTreeMap::new())?;
+        self.hooks.set(&mut self.program, &BTreeMap::new(), Attachments::new())?;
         Ok(fs::remove_dir_all(&self.dir)?)
     }
 

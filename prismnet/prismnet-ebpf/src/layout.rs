@@ -153,6 +153,12 @@ pub(crate) fn floating_ip(
     Some((key, octets(*address)))
 }
 
+/// Returns the name of the interface that PrismNET creates for a physical network's VLAN. The program passes
+/// nothing from there to the node, except for neighbour resolution.
+pub fn vlan_interface(network: Vni) -> String {
+    format!("pnv{network:08x}")
+}
+
 /// Encodes an external network's interface. The data for neighbour resolution (its MAC address, and whether
 /// it has IPv4) is read from the interface itself.
 pub(crate) fn uplink(network: &Vni, site: &Site) -> Option<([u8; 4], [u8; 12])> {
@@ -166,7 +172,8 @@ pub(crate) fn uplink(network: &Vni, site: &Site) -> Option<([u8; 4], [u8; 12])> 
     let interface_entries = entries.iter().filter(|entry| entry.interface_name == *name);
     let mut addresses = interface_entries.filter_map(|entry| entry.address.as_ref());
     let has_ipv4 = addresses.any(|address| address.as_sockaddr_in().is_some());
-    let value = concat_padded(&[&network.to_ne_bytes(), &mac, &[u8::from(has_ipv4)]]);
+    let is_private = *name == vlan_interface(*network);
+    let value = concat_padded(&[&network.to_ne_bytes(), &mac, &[u8::from(has_ipv4), u8::from(is_private)]]);
     Some((interface.to_ne_bytes(), value))
 }
 

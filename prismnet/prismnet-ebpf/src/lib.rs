@@ -17,10 +17,12 @@
 
 mod deprecated;
 mod error;
+mod forwards;
 mod hooks;
 mod inspect;
 mod isolation;
 mod kernel;
+mod lans;
 mod layout;
 mod merge;
 mod records;
@@ -33,10 +35,13 @@ mod tests;
 
 pub use self::{
     error::Error,
+    forwards::{FORWARDED_PORTS_MAX, Forward},
     hooks::Hook,
     inspect::Inspector,
     isolation::{Account, FlowTable, Isolation, PortKind, PortPolicy},
     kernel::Kernel,
+    lans::{LAN_PORTS_MAX, Lan, LanPort, Lans},
+    layout::vlan_interface,
     records::{Event, Record, Records, Traffic},
     tables::table_usage,
     test_run::{Decision, Disposition, Step, TestRun},

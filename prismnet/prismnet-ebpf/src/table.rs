@@ -68,6 +68,25 @@ impl<const KEY: usize, const VALUE: usize> RawMap for LpmTrie<MapData, [u8; KEY]
     }
 }
 
+/// Adds rows before it removes any, so that a destination is never open in between. Returns whether a row has
+/// changed.
+pub(crate) fn sync<S: RawMap>(
+    map: &mut S,
+    known: Option<BTreeMap<S::Key, S::Value>>,
+    desired: &BTreeMap<S::Key, S::Value>,
+) -> Result<bool, MapError> {
+    let actual = known.map_or_else(|| map.entries(), Ok)?;
+    for (key, value) in desired {
+        if actual.get(key) != Some(value) {
+            map.put(key, value)?;
+        }
+    }
+    for key in actual.keys().filter(|key| !desired.contains_key(key)) {
+        map.delete(key)?;
+    }
+    Ok(actual != *desired)
+}
+
 /// The type-erased interface of a [`Table`].
 pub(crate) trait DynTable: Send + Sync {
     /// Writes added and changed rows, and marks removed ones as stale. `parts` holds the old and new version

@@ -18,8 +18,8 @@ use crate::{
     table::{DynTable, Encoder, Table},
 };
 
-/// The names of the maps that the program writes, of its settings, and of the maps of `isolation`.
-pub(crate) const STATE_MAPS: [&str; 15] = [
+/// The names of the maps that the program writes, of its settings, and of those that hold no [`Rows`].
+pub(crate) const STATE_MAPS: [&str; 23] = [
     "settings",
     "flows",
     "usage",
@@ -35,6 +35,14 @@ pub(crate) const STATE_MAPS: [&str; 15] = [
     "accounts",
     "meters",
     "host_total",
+    "forwards",
+    "lans",
+    "lan_ports",
+    "lan_macs",
+    "lan_reserved",
+    "lan_stations",
+    "lan_neighbors",
+    "leases",
 ];
 /// The names of the maps that hold [`Rows`].
 pub(crate) const ROW_MAPS: [&str; 12] = [

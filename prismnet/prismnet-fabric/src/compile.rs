@@ -86,8 +86,9 @@ impl Network {
             let groups = port.groups.as_ref();
             let set = *sets.entry(groups).or_insert_with(|| set_number(groups));
             let device = local.devices.get(id);
-            if let Some(endpoint) = endpoint(port, set, device) {
-                output.endpoints.extend(port.addresses.iter().map(|address| ((vni, *address), endpoint)));
+            for address in &port.addresses {
+                let endpoint = endpoint(port, port.mac_for(*address), set, device);
+                output.endpoints.extend(endpoint.map(|endpoint| ((vni, *address), endpoint)));
             }
             if let Some(Device { interface, .. }) = device {
                 let (row, extra_sources) = local_port_row(vni, port, set);
@@ -102,8 +103,7 @@ impl Network {
 }
 
 /// Returns a port's location, or `None` if it is not attached anywhere.
-fn endpoint(port: &Port, set: SetNumber, device: Option<&Device>) -> Option<Endpoint> {
-    let mac = port.mac;
+fn endpoint(port: &Port, mac: Mac, set: SetNumber, device: Option<&Device>) -> Option<Endpoint> {
     match device {
         Some(&Device { interface, is_namespace }) => {
             Some(Endpoint::Here { interface, mac, set, is_namespace })

@@ -146,6 +146,16 @@ pub enum Remote {
     Group(Uuid),
 }
 
+impl Port {
+    /// Returns the MAC address to which packets for one of the port's addresses are sent. That is the port's
+    /// own, unless all pairs for exactly that address have another.
+    pub fn mac_for(&self, address: IpAddr) -> Mac {
+        let prefix = IpNet::from(address);
+        let first_pair = self.pairs.range((prefix, None)..).next().filter(|(paired, _)| *paired == prefix);
+        first_pair.and_then(|(_, mac)| *mac).unwrap_or(self.mac)
+    }
+}
+
 impl Direction {
     /// Returns the opposite direction, which replies take.
     pub fn reversed(self) -> Self {

@@ -9,6 +9,8 @@ use crate::{
     rows::{Endpoint, NextHop, Rows, Site},
 };
 
+/// The external network of routed IPv6 subnets, whose uplink is that of each node's IPv6 default route.
+pub const ROUTED_NETWORK: Vni = 4_093;
 /// The external network whose uplink is each node's own IP stack.
 pub const NAT_NETWORK: Vni = 4_094;
 /// A pseudo-network whose rows describe the local node to the program.

@@ -13,6 +13,7 @@ mod hosts;
 mod members;
 mod networks;
 pub(crate) mod neutron;
+mod node_checks;
 mod nodes;
 mod peers;
 mod ports;

@@ -210,7 +210,7 @@ fn is_valid_network_name(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_'))
 }
 
-fn is_valid_interface_name(name: &str) -> bool {
+pub(crate) fn is_valid_interface_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'/' | b':');
     (1..=INTERFACE_BYTES_MAX).contains(&name.len())
         && name.bytes().all(is_allowed)

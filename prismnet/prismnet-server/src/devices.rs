@@ -15,6 +15,7 @@ mod deletion_queue;
 mod error;
 mod forwarding;
 mod host;
+mod lans;
 mod links;
 mod monitor;
 mod mounts;
@@ -29,7 +30,7 @@ mod tap;
 mod uplink_memory;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     sync::Arc,
     time::{Duration, Instant},
@@ -40,8 +41,15 @@ use uuid::Uuid;
 
 use self::{deletion_queue::DeletionQueue, links::Links, namespace::NamespaceId, netlink::Netlink};
 pub(crate) use self::{
-    error::DeviceError, host::inspect_host, links::LinkEvents, monitor::LinkMonitor, nat::NAT_LINK,
-    service_namespace::ServiceNamespace, steps::Purpose, uplink_memory::UplinkMemory,
+    error::DeviceError,
+    host::inspect_host,
+    lans::{LanLink, LanSpec},
+    links::LinkEvents,
+    monitor::LinkMonitor,
+    nat::NAT_LINK,
+    service_namespace::ServiceNamespace,
+    steps::Purpose,
+    uplink_memory::UplinkMemory,
 };
 use crate::{metadata::records::PlugRecord, plan::LocalPort};
 
@@ -72,6 +80,8 @@ pub(crate) struct Devices {
     /// namespace without servers.
     services_link: Option<u32>,
     nat: nat::Nat,
+    /// The interfaces that are promiscuous for LAN networks.
+    promiscuous: BTreeSet<u32>,
 }
 
 /// A port's state when it was last configured.
@@ -90,6 +100,7 @@ pub(crate) struct DeviceSpecs {
     pub(crate) plugs: BTreeMap<Uuid, Arc<LocalPort>>,
     /// The uplinks to physical networks.
     pub(crate) uplinks: BTreeMap<Vni, Uplink>,
+    pub(crate) lans: BTreeMap<Vni, LanSpec>,
     /// `None` if guest services are unavailable.
     pub(crate) service_namespace: Option<Arc<ServiceNamespace>>,
     /// `None` selects [`VXLAN_PORT`].
@@ -108,6 +119,7 @@ impl DeviceSpecs {
             && plugs
                 .all(|((id, plug), (other_id, other_plug))| id == other_id && Arc::ptr_eq(plug, other_plug))
             && self.uplinks == other_specs.uplinks
+            && self.lans == other_specs.lans
     }
 }
 
@@ -130,6 +142,7 @@ pub(crate) struct DeviceState {
     pub(crate) overlay: Option<u32>,
     /// The index of the guest services link, if it exists.
     pub(crate) services: Option<u32>,
+    pub(crate) lans: BTreeMap<Vni, LanLink>,
     pub(crate) errors: DeviceErrors,
     /// Load balancer ports, by the interface index of the node's end.
     pub(crate) vips: BTreeMap<u32, Uuid>,
@@ -145,11 +158,16 @@ impl DeviceState {
         let LocalState { devices, outsides: uplinks } = &mut self.local;
         let port = devices.iter().find(|(_, device)| device.interface == interface).map(|(id, _)| *id);
         let uplink = uplinks.iter().find(|(_, index)| **index == interface).map(|(vni, _)| *vni);
+        let is_lan = |lan: &LanLink| lan.interface == interface || lan.bridge == Some(interface);
+        let lan = self.lans.iter().find(|(_, lan)| is_lan(lan)).map(|(vni, _)| *vni);
         let purpose = if let Some(id) = port.or_else(|| self.vips.remove(&interface)) {
             devices.remove(&id);
             Purpose::Port(id)
         } else if let Some(vni) = uplink {
             uplinks.remove(&vni);
+            Purpose::Uplink(vni)
+        } else if let Some(vni) = lan {
+            self.lans.remove(&vni);
             Purpose::Uplink(vni)
         } else if self.overlay == Some(interface) {
             self.overlay = None;
@@ -182,6 +200,7 @@ impl Devices {
             configured_ports: BTreeMap::new(),
             services_link: None,
             nat: nat::Nat::default(),
+            promiscuous: BTreeSet::new(),
         })
     }
 

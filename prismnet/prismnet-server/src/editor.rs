@@ -16,7 +16,9 @@ mod floating_ips;
 mod groups;
 mod hosts;
 mod interfaces;
+mod lans;
 mod networks;
+mod node_addresses;
 mod port_claims;
 mod ports;
 mod projects;
@@ -47,6 +49,7 @@ pub(crate) use self::{
     groups::{CreateDefaultGroup, CreateGroup, DeleteGroup, UpdateGroup},
     hosts::{AttachHosts, ClaimAddress, CreateVip, EnsureDefaultNetwork},
     interfaces::{ConnectSubnet, DisconnectSubnet},
+    lans::SetLanAddresses,
     networks::{CreateNetwork, DeleteNetwork, UpdateNetwork},
     ports::{CreatePort, DeletePort, PlugPort, UpdatePort},
     projects::{CloseProject, LimitProject},

@@ -27,6 +27,7 @@ use std::{
 use metadata_store::Version;
 use prismnet_fabric::{
     Fabric, Hop, Vni,
+    reserved::ROUTED_NETWORK,
     rows::{Block, Part, Rows},
 };
 use uuid::Uuid;
@@ -125,6 +126,11 @@ impl Plan {
     /// The tunnel endpoint of another node.
     pub(crate) fn peer_address(&self, node: &str) -> Option<IpAddr> {
         self.cluster.address_of(node).filter(|address| self.peers.contains(address))
+    }
+
+    /// This node's name.
+    pub(crate) fn node(&self) -> &str {
+        &self.cluster.name
     }
 
     /// The names of all nodes.
@@ -238,6 +244,8 @@ fn reachable_networks(
     });
     let next: Vec<Vni> = next.collect();
     reachable.extend(next);
+    // The provider delivers a routed prefix to one node, which need not have any of its guests.
+    reachable.extend(nets.contains_key(&ROUTED_NETWORK).then_some(ROUTED_NETWORK));
     // The LAN may deliver traffic for a routed subnet to any node.
     let physical = nets.iter().filter(|(_, (topology, _))| topology.physical.is_some());
     let uplinks = physical.clone().filter(|(vni, _)| reachable.contains(vni));

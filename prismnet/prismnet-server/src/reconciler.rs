@@ -13,6 +13,9 @@ mod capacity;
 mod drops;
 mod host;
 mod isolator;
+mod lans;
+mod leases;
+mod memberships;
 mod requirements;
 mod sweeper;
 mod table_guard;
@@ -160,6 +163,11 @@ pub(crate) fn start(
             context.health.notice("budgets"),
         ),
     );
+    let lease_task = leases::publish(worker.leases.subscribe(), editor.clone());
+    let lease_task = draining.clone().run_until_cancelled_owned(lease_task);
+    context.tasks.spawn("LAN addresses", async move {
+        lease_task.await;
+    });
     let (tracer, trace_requests) = Tracer::new();
     let barrier = encryption::start(node, &config.data_dir, store, plans.clone(), context)?;
     let reconciler = run(worker, plans.clone(), trace_requests, barrier, takeover, draining);

@@ -6,7 +6,9 @@
 
 mod address_group;
 mod binding;
+mod forward;
 mod group;
+mod lan;
 mod limits;
 mod network;
 mod notes;
@@ -26,7 +28,9 @@ use uuid::Uuid;
 pub(crate) use self::{
     address_group::address_group,
     binding::binding,
+    forward::forwards,
     group::group,
+    lan::{check_lan_port, lan_interfaces},
     limits::{LimitKind, limits},
     network::{IPV6_MTU_MIN, fitting_mtu, mtu_supports, network},
     port::{ADDRESSES_MAX, AddressRequest, GROUPS_MAX, address_requests, groups, new_port, port},

@@ -145,6 +145,7 @@ mod tests {
     fn network() -> Stored<NetworkRecord> {
         let record = NetworkRecord {
             allowed_projects: None,
+            lan: None,
             has_hosts: false,
             has_nat: false,
             name: "office".to_owned(),
@@ -170,6 +171,10 @@ mod tests {
         let record = PortRecord {
             bandwidth_mbps: None,
             alias: None,
+            claim_macs: BTreeMap::new(),
+            link_local: BTreeSet::new(),
+            is_dhcp_server: false,
+            forwards: Vec::new(),
             claims: [].into(),
             network: Uuid::now_v7(),
             name: String::new(),

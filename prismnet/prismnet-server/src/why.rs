@@ -7,6 +7,7 @@
 
 mod access;
 mod blockers;
+mod forwards;
 mod hosts;
 mod missing_routes;
 mod probe;
@@ -16,7 +17,7 @@ mod view;
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
-use prismnet_fabric::{Hop, Vni};
+use prismnet_fabric::{Hop, Vni, reserved::ROUTED_NETWORK};
 use uuid::Uuid;
 
 use self::{
@@ -188,6 +189,11 @@ impl TenantView {
         if let Some(blocker) = self.port_state_blocker(id) {
             return Ok(labels.stopped(blocker));
         }
+        if let Some(diagnosis) =
+            self.diagnose_forward((address, id), &labels).filter(|_| requested_address.is_none())
+        {
+            return Ok(diagnosis);
+        }
         let mut entry_points = self.external_entry_points(id)?;
         entry_points.retain(|(_, entry_address)| {
             entry_address.is_ipv4() == address.is_ipv4()
@@ -250,14 +256,12 @@ impl TenantView {
         let port = self.require_port(id)?;
         let mut entry_points = self.floating_ips(id);
         let network = self.desired.networks.get(&port.network);
-        if let Some(network) = network.filter(|network| network.physical.is_some()) {
+        if let Some(network) = network.filter(|network| network.physical.is_some() || network.lan.is_some()) {
             entry_points.extend(port.addresses.iter().map(|fixed| (network.vni, fixed.address)));
         }
-        let external_networks = self
-            .fabric
-            .networks
-            .iter()
-            .filter(|(vni, _)| self.network(**vni).is_some_and(|(_, record)| record.is_external));
+        let external_networks = self.fabric.networks.iter().filter(|(vni, _)| {
+            **vni == ROUTED_NETWORK || self.network(**vni).is_some_and(|(_, record)| record.is_external)
+        });
         for (vni, external) in external_networks {
             let routed = external
                 .routes

@@ -17,7 +17,11 @@ pub(super) const TRANSLATION: Translation = Translation {
 };
 
 /// Maps each API field to the corresponding CLI option or argument.
-const FIELDS: [(&str, &str); 40] = [
+const FIELDS: [(&str, &str); 44] = [
+    ("lan_interfaces", "--lan"),
+    ("routed", "--routed"),
+    ("dhcp_server", "--dhcp-server"),
+    ("forwards", "ports"),
     ("nat", "--nat"),
     ("expected_version", "--if-version"),
     ("mtu", "--mtu"),

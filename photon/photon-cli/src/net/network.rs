@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use photon_runtime::{
     operator::{NonInteractive, confirm},
@@ -44,10 +44,14 @@ pub(super) struct Create {
     shared: bool,
     /// Physical network to attach to, as named in the nodes' configuration, e.g. an office LAN. Operators
     /// only.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", group = "segment")]
     physical: Option<String>,
-    /// VLAN ID on the physical network, 1 to 4094. Operators only. Default: untagged.
-    #[arg(long, value_name = "NUMBER", requires = "physical")]
+    /// Put the guests on the LAN at this card, bridge or bond of the nodes, with addresses from the LAN's
+    /// router. Repeatable or comma-separated. Without a value: each node's uplink. Operators only.
+    #[arg(long, value_name = "[NODE=]INTERFACE", num_args = 0..=1, default_missing_value = "uplink", value_delimiter = ',', group = "segment", conflicts_with_all = ["subnets", "external"])]
+    lan: Vec<String>,
+    /// VLAN ID on the physical network or LAN, 1 to 4094. Operators only. Default: untagged.
+    #[arg(long, value_name = "NUMBER", requires = "segment")]
     vlan: Option<u32>,
     /// Disable source address checks and security groups for new ports.
     #[arg(long)]
@@ -75,6 +79,9 @@ pub(super) struct Update {
     /// Whether source address checks and security groups apply to new ports.
     #[arg(long, value_name = "true|false")]
     port_security: Option<bool>,
+    /// The nodes' interfaces of a LAN network. Replaces the list. Operators only.
+    #[arg(long, value_name = "[NODE=]INTERFACE", value_delimiter = ',')]
+    lan: Vec<String>,
     #[command(flatten)]
     settings: Settings,
     #[command(flatten)]
@@ -97,8 +104,8 @@ struct Settings {
     /// Whether guests get outbound access by NAT to their node's address, without a router. Default: false.
     #[arg(long, value_name = "true|false")]
     nat: Option<bool>,
-    /// The other projects that may use an external or shared network: names, `*` for all, or an empty string
-    /// for none. Operators only. Default: all.
+    /// The other projects that may use an external, shared or LAN network: names, `*` for all, or an empty string
+    /// for none. Operators only. Default: all, but none in a LAN network.
     #[arg(long, value_name = "PROJECTS", value_delimiter = ',')]
     projects: Vec<String>,
 }
@@ -128,6 +135,8 @@ pub(super) struct NetworkRow {
     external: bool,
     physical_network: String,
     vlan_id: u32,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lan_interfaces: Vec<String>,
     vni: u32,
     port_security_enabled: bool,
     dns_domain: String,
@@ -160,6 +169,7 @@ impl NetworkRow {
             external: network.external,
             physical_network: network.physical_network,
             vlan_id: network.vlan_id,
+            lan_interfaces: network.lan_interfaces,
             vni: network.vni,
             port_security_enabled: network.port_security_enabled,
             dns_domain: network.dns_domain,
@@ -180,7 +190,9 @@ impl NetworkRow {
 
     /// Lists the network's special properties. Empty for an ordinary project network.
     fn kind(&self) -> String {
-        let physical = match (self.physical_network.as_str(), self.vlan_id) {
+        let lan = format!("LAN at {}", self.lan_interfaces.join(" "));
+        let segment = if self.lan_interfaces.is_empty() { &self.physical_network } else { &lan };
+        let physical = match (segment.as_str(), self.vlan_id) {
             ("", _) => None,
             (name, 0) => Some(name.to_owned()),
             (name, vlan) => Some(format!("{name} VLAN {vlan}")),
@@ -242,6 +254,7 @@ impl Create {
             external: self.external.then_some(true),
             physical_network: self.physical,
             vlan_id: self.vlan,
+            lan_interfaces: parse::texts(self.lan),
             port_security_enabled: self.no_port_security.then_some(false),
             dns_domain: self.settings.dns_domain,
             flow_records: self.settings.flow_records,
@@ -258,15 +271,24 @@ pub(super) async fn create(args: Create, session: &Session) -> Result<()> {
     let name = args.name.clone();
     let wait = Wait { no_wait: args.wait.no_wait };
     let takes_whole_lan = args.physical.is_some() && !args.subnets.is_empty() && args.ranges.is_empty();
+    let is_lan = !args.lan.is_empty();
     let request = session.request(args.into_request(session.project()));
     let response = session.client.networks().create_network(request).await;
     let network = check_response(response, || format!("network {name} was not created"))?;
+    ensure!(
+        !is_lan || !network.lan_interfaces.is_empty(),
+        "this PrismNET has no LAN networks, and made {name} an ordinary one; delete it, and upgrade all nodes"
+    );
     session.wait_until_applied(network.version, &wait).await?;
     if takes_whole_lan {
         let next = session.command(&["subnet", "update", &name, "--range", "FIRST-LAST"]);
         remark(&format!(
             "any address not used by a node may be allocated; if other devices are in this network: {next}"
         ));
+    }
+    if is_lan {
+        let next = session.command(&["group", "allow", "default", "all"]);
+        remark(&format!("security groups apply to its guests; to let the LAN reach them: {next}"));
     }
     show(network, session).await
 }
@@ -281,7 +303,7 @@ pub(super) async fn list(session: &Session) -> Result<()> {
 
 /// Updates a network.
 pub(super) async fn update(args: Update, session: &Session) -> Result<()> {
-    let Update { network, external, shared, port_security, settings, change } = args;
+    let Update { network, external, shared, port_security, lan, settings, change } = args;
     let Change { naming: NameArgs { name, description }, state, write_options } = change;
     let spec = NetworkSpec {
         name,
@@ -291,6 +313,7 @@ pub(super) async fn update(args: Update, session: &Session) -> Result<()> {
         shared,
         external,
         port_security_enabled: port_security,
+        lan_interfaces: parse::texts(lan),
         dns_domain: settings.dns_domain,
         flow_records: settings.flow_records,
         nat: settings.nat,

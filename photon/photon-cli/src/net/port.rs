@@ -117,6 +117,9 @@ struct Settings {
     /// Bandwidth limit in each direction, in Mbit/s; 0 for none.
     #[arg(long, value_name = "NUMBER")]
     bandwidth_mbps: Option<u32>,
+    /// Whether the guest may serve DHCP and advertise itself as a router on its LAN. Operators only.
+    #[arg(long, value_name = "true|false")]
+    dhcp_server: Option<bool>,
 }
 
 impl Settings {
@@ -139,6 +142,7 @@ impl Settings {
             allowed_addresses: parse::list(self.allowed).map(|addresses| AllowedAddresses { addresses }),
             dns_name: self.dns_name,
             bandwidth_mbps: self.bandwidth_mbps,
+            dhcp_server: self.dhcp_server,
             ..PortSpec::default()
         }
     }

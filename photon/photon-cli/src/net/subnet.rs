@@ -104,6 +104,9 @@ struct Settings {
     /// IPv6 address mode. Default: stateful.
     #[arg(long, value_enum, ignore_case = true, value_name = "MODE")]
     ipv6_mode: Option<Mode>,
+    /// Route this IPv6 prefix, which the provider delivers to a node, to the guests. Operators only.
+    #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+    routed: Option<bool>,
 }
 
 /// IPv6 address mode.
@@ -133,6 +136,7 @@ impl Mode {
 impl Settings {
     fn spec(self) -> SubnetSpec {
         SubnetSpec {
+            routed: self.routed,
             gateway: self.gateway,
             allocation_ranges: parse::list(self.ranges).map(|ranges| AddressRanges { ranges }),
             dns_servers: parse::texts(self.dns),
@@ -164,6 +168,7 @@ pub(super) struct SubnetRow {
     gateway: String,
     allocation_ranges: Vec<RangeRow>,
     dhcp: bool,
+    routed: bool,
     dns_servers: Vec<String>,
     host_routes: Vec<RouteRow>,
     ipv6_mode: &'static str,
@@ -188,6 +193,7 @@ impl SubnetRow {
             gateway: subnet.gateway,
             allocation_ranges: subnet.allocation_ranges.into_iter().map(range).collect(),
             dhcp: subnet.dhcp,
+            routed: subnet.routed,
             dns_servers: subnet.dns_servers,
             host_routes: subnet.host_routes.into_iter().map(RouteRow::from).collect(),
             version: subnet.version,

@@ -124,14 +124,17 @@ fn remove_pins(service_dir: &Path, links: &[Link], selection: &Selection<'_>) ->
 
 /// Before Linux 6.6, PrismNET attaches tc filters, and records each as a directory `<hook>-<interface index>`.
 fn remove_tc_filters(hooks_dir: &Path, links: &[Link]) -> Result<()> {
+    // All other hooks are on PrismNET's own interfaces.
+    let hooks = [
+        ("outside", "ingress", PRISMNET_ID),
+        ("asking", "egress", PRISMNET_ID),
+        ("from_lan", "ingress", PRISMNET_ID - 1),
+        ("to_lan", "egress", PRISMNET_ID - 1),
+    ];
     for Link { ifindex, ifname, .. } in links {
-        // All other hooks are on PrismNET's own interfaces.
-        for (hook, direction) in [("outside", "ingress"), ("asking", "egress")] {
+        for (hook, direction, priority) in hooks {
             if hooks_dir.join(format!("{hook}-{ifindex}")).is_dir() {
-                run_unless_absent(
-                    "tc",
-                    &format!("filter delete dev {ifname} {direction} pref {PRISMNET_ID}"),
-                )?;
+                run_unless_absent("tc", &format!("filter delete dev {ifname} {direction} pref {priority}"))?;
             }
         }
     }

@@ -153,6 +153,7 @@ impl Api {
             // The volume may have just been deleted.
             attachment.size_bytes = volume.map_or(0, |volume| volume.record.size_bytes);
         }
+        self.networks.add_lan_addresses(std::slice::from_mut(&mut instance)).await;
         Ok(Response::new(instance))
     }
 }
@@ -190,7 +191,9 @@ impl Instances for Api {
         if page_token.is_empty() && node.is_empty() {
             let scope = self.projects.scope(&caller, &project).await?;
             let page = self.lists.first_page(self.editor.store(), scope.as_deref(), page_size, &observation);
-            return Ok(Response::new(page.await?));
+            let mut page = page.await?;
+            self.networks.add_lan_addresses(&mut page.instances).await;
+            return Ok(Response::new(page));
         }
         let is_on_node = |record: &InstanceRecord| node.is_empty() || record.machine == node;
         let page = (page_size, page_token.as_str());
@@ -200,7 +203,8 @@ impl Instances for Api {
             let status = observation.instance_status(stored.id, &stored.record);
             wire::instance(stored, status)
         };
-        let instances = items.into_iter().map(to_proto).collect();
+        let mut instances: Vec<_> = items.into_iter().map(to_proto).collect();
+        self.networks.add_lan_addresses(&mut instances).await;
         Ok(Response::new(ListInstancesResponse { instances, next_page_token }))
     }
 

@@ -15,6 +15,7 @@ use crate::{
             Power, SnapshotRecord, SnapshotState, TemplateCopy, TemplateRecord, TemplateState, VolumeRecord,
         },
     },
+    networks::FROM_LAN,
     status::InstanceStatus,
 };
 
@@ -121,7 +122,12 @@ fn nic(nic: NicRecord) -> v1::NetworkInterface {
         port_id: nic.port.to_string(),
         network_id: nic.network.to_string(),
         mac_address: nic.mac,
-        addresses: nic.addresses.iter().map(ToString::to_string).collect(),
+        addresses: nic
+            .addresses
+            .iter()
+            .filter(|address| **address != FROM_LAN)
+            .map(ToString::to_string)
+            .collect(),
         ends_with_instance: nic.ends_with_instance,
     }
 }

@@ -67,13 +67,22 @@ impl Networks {
 
     /// Returns the security group IDs of each port in a project, by port ID.
     pub(crate) async fn port_groups(&self, project: &str) -> Result<HashMap<String, Vec<String>>, Status> {
+        Ok(self
+            .list_ports(project)
+            .await?
+            .into_iter()
+            .map(|port| (port.id, port.security_group_ids))
+            .collect())
+    }
+
+    pub(super) async fn list_ports(&self, project: &str) -> Result<Vec<v1::Port>, Status> {
         let page = |page_token| async {
             let request =
                 v1::ListPortsRequest { project: project.to_owned(), page_token, ..Default::default() };
             self.map_response(self.ports().list_ports(request).await)
                 .map(|page| (page.ports, page.next_page_token))
         };
-        Ok(fetch_all_pages(page).await?.into_iter().map(|port| (port.id, port.security_group_ids)).collect())
+        fetch_all_pages(page).await
     }
 
     /// Replaces the security groups of a port.

@@ -12,7 +12,7 @@ use prismnet_proto::v1::{
 use tonic::{Code, Status};
 use uuid::Uuid;
 
-use super::{DEVICE_OWNER, Networks, SavedPort, ignore_not_found, parse_field};
+use super::{DEVICE_OWNER, FROM_LAN, Networks, SavedPort, ignore_not_found, parse_field};
 use crate::metadata::records::{InstanceRecord, NicRecord};
 
 /// The instance that a port is for.
@@ -321,7 +321,11 @@ fn nic_record(port: &Port, network: &Network, ends_with_instance: bool) -> Resul
         port: parse_field("port", &port.id)?,
         network: parse_field("network", &network.id)?,
         mac: port.mac_address.clone(),
-        addresses: addresses.collect::<Result<_, _>>()?,
+        addresses: if network.lan_interfaces.is_empty() {
+            addresses.collect::<Result<_, _>>()?
+        } else {
+            vec![FROM_LAN]
+        },
         mtu: u16::try_from(network.mtu).unwrap_or(u16::MAX),
         ends_with_instance,
     })

@@ -5,7 +5,7 @@ use prismnet_proto::v1::{AllowedAddress, AllowedAddresses, FixedIpSpec, FixedIpS
 use serde::{Deserialize, Serialize};
 use tonic::{Code, Status};
 
-use super::Networks;
+use super::{FROM_LAN, Networks};
 use crate::metadata::records::NicRecord;
 
 /// A port at the time of a backup. The field names are stored.
@@ -80,7 +80,12 @@ impl Networks {
                 network: nic.network.to_string(),
                 port: if nic.ends_with_instance { String::new() } else { nic.port.to_string() },
                 mac: nic.mac.clone(),
-                addresses: nic.addresses.iter().map(ToString::to_string).collect(),
+                addresses: nic
+                    .addresses
+                    .iter()
+                    .filter(|address| **address != FROM_LAN)
+                    .map(ToString::to_string)
+                    .collect(),
                 ..SavedPort::default()
             };
             if let Err(status) = self.read_settings(project, nic, &mut saved).await {
@@ -100,7 +105,10 @@ impl Networks {
         let port = self.get_port(project, &nic.port.to_string()).await?;
         let allowed = port.allowed_addresses.into_iter();
         saved.allowed_addresses = allowed.map(|pair| (pair.address, pair.mac_address)).collect();
-        saved.addresses = port.fixed_ips.into_iter().map(|fixed_ip| fixed_ip.address).collect();
+        // A LAN gives its addresses to the restored MAC address again.
+        if nic.addresses != [FROM_LAN] {
+            saved.addresses = port.fixed_ips.into_iter().map(|fixed_ip| fixed_ip.address).collect();
+        }
         saved.security_groups = Some(port.security_group_ids);
         saved.has_no_port_security = !port.port_security_enabled;
         saved.network_name = self.get_network(project, &saved.network).await?.name;

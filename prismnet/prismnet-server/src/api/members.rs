@@ -17,7 +17,7 @@ use crate::{
     editor::{AttachHosts, EditError, Stored},
     metadata::{
         keys::{self, Kind},
-        records::{NetworkRecord, OwnerRecord, PortRecord},
+        records::{FixedAddress, NetworkRecord, OwnerRecord, PortRecord},
     },
     plan::hosts,
     spec,
@@ -26,6 +26,13 @@ use crate::{
 
 const QUERIES_MAX: usize = 1_000;
 const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Returns the address of a LAN port whose guest has no lease, in 198.18.0.0/16 (RFC 2544). Its member is then
+/// unhealthy, instead of being removed from its pool.
+pub(super) fn placeholder_address(port: Uuid) -> IpAddr {
+    let [.., high, low] = port.into_bytes();
+    IpAddr::from([198, 18, high, low])
+}
 
 impl Api {
     /// Waits up to [`APPLY_TIMEOUT`] for the nodes to apply a change.
@@ -131,8 +138,13 @@ impl Api {
             .addresses
             .iter()
             .min_by_key(|fixed_ip| (Some(fixed_ip.address) != preferred, fixed_ip.address.is_ipv6()));
-        let fixed_ip = fixed_ip.ok_or_else(|| Status::invalid_argument("the port has no address"))?;
-        let network = self.get_from_any_project(Kind::Network, &port_ref.project, port.network).await?;
+        let network: Stored<NetworkRecord> =
+            self.get_from_any_project(Kind::Network, &port_ref.project, port.network).await?;
+        let placeholder = FixedAddress { subnet: network.id, address: placeholder_address(port_ref.id) };
+        let fixed_ip = match network.record.lan {
+            Some(_) => fixed_ip.filter(|fixed_ip| fixed_ip.address.is_ipv4()).unwrap_or(&placeholder),
+            None => fixed_ip.ok_or_else(|| Status::invalid_argument("the port has no address"))?,
+        };
         let member = self.resolve_in_overlay(caller, &network, fixed_ip.subnet, fixed_ip.address).await?;
         Ok(ResolvedMember { port_id: port_ref.id.to_string(), name: port.name, ..member })
     }

@@ -24,6 +24,9 @@ impl Api {
     /// Authorizes a list of allowed projects, and replaces their names with IDs.
     async fn network_spec(&self, caller: &Caller, spec: Option<NetworkSpec>) -> Result<NetworkSpec, Status> {
         let mut spec = require_spec(spec)?;
+        if let Some(entries) = spec.lan_interfaces.as_ref().filter(|_| caller.is_operator()) {
+            self.check_lan_interfaces(entries).await?;
+        }
         let Some(projects) = &mut spec.allowed_projects else { return Ok(spec) };
         caller.require(Action::Admin, &Resource::Cluster)?;
         validate_len("allowed_projects", &projects.texts, ALLOWED_PROJECTS_MAX).map_err(EditError::from)?;
@@ -57,6 +60,17 @@ impl Networks for Api {
         let CreateNetworkRequest { project, spec, subnets } = request.into_inner();
         let project = self.projects.resolve(&caller, &project).await?;
         let spec = self.network_spec(&caller, spec).await?;
+        for subnet in &subnets {
+            self.check_subnet_level(subnet).await?;
+        }
+        // As in a default network, `photon vm ssh` then works for the first instance.
+        if spec.lan_interfaces.is_some()
+            && caller.is_operator()
+            && self.editor.defaults().await.map_err(EditError::from)?.default_networks
+        {
+            let group = self.find_group(&caller, &project, "default").await?.id;
+            self.editor.allow_ssh(&project, &caller.author(), group).await?;
+        }
         let change = CreateNetwork { spec: &spec, subnets: &subnets };
         let ((id, record, subnets), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         let subnets: Vec<_> = subnets.into_iter().map(|(id, _)| id).collect();

@@ -22,10 +22,13 @@ use crate::{
 };
 
 impl Api {
-    async fn port_spec(&self, spec: Option<PortSpec>) -> Result<PortSpec, Status> {
+    async fn port_spec(&self, caller: &Caller, spec: Option<PortSpec>) -> Result<PortSpec, Status> {
         let spec = require_spec(spec)?;
         if spec.bandwidth_mbps() > 0 {
             self.isolation.require("a bandwidth limit").await?;
+        }
+        if let Some(forwards) = spec.forwards.as_ref().filter(|_| caller.is_operator()) {
+            self.check_forwards(forwards).await?;
         }
         Ok(spec)
     }
@@ -69,7 +72,7 @@ impl Ports for Api {
         let CreatePortRequest { project, network, spec, binding } = request.into_inner();
         let ResourceRef { project, id: network } =
             self.find(&caller, &project, Kind::Network, &network).await?;
-        let spec = self.port_spec(spec).await?;
+        let spec = self.port_spec(&caller, spec).await?;
         let binding = match &binding {
             Some(requested) => {
                 caller.require(Action::Write, &Resource::Plugs)?;
@@ -112,7 +115,7 @@ impl Ports for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdatePortRequest { project, port, spec, expected_version } = request.into_inner();
         let ResourceRef { project, id } = self.find(&caller, &project, Kind::Port, &port).await?;
-        let spec = self.port_spec(spec).await?;
+        let spec = self.port_spec(&caller, spec).await?;
         let change = UpdatePort { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::port(Stored { project, id, version, record })))

@@ -26,6 +26,7 @@ impl Subnets for Api {
         let ResourceRef { project, id: network } =
             self.find(&caller, &project, Kind::Network, &network).await?;
         let spec = require_spec(spec)?;
+        self.check_subnet_level(&spec).await?;
         let change = CreateSubnet { network, spec: &spec };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::subnet(Stored { project, id, version, record })))
@@ -63,6 +64,7 @@ impl Subnets for Api {
         let UpdateSubnetRequest { project, subnet, spec, expected_version } = request.into_inner();
         let ResourceRef { project, id } = self.find(&caller, &project, Kind::Subnet, &subnet).await?;
         let spec = require_spec(spec)?;
+        self.check_subnet_level(&spec).await?;
         let change = UpdateSubnet { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::subnet(Stored { project, id, version, record })))

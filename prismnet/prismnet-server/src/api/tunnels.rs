@@ -18,7 +18,7 @@ use tokio::{
 };
 use tonic::{Status, Streaming};
 
-use super::{Api, Caller};
+use super::{Api, Caller, members::placeholder_address};
 use crate::{metadata::keys::Kind, why::Traffic};
 
 const PER_PROJECT_MAX: usize = 256;
@@ -57,6 +57,9 @@ impl Api {
         }
         let permit = self.tunnels.admit(&port_ref.project)?;
         let target = self.resolve_port(&port_ref, caller, None).await?;
+        if target.address == placeholder_address(port_ref.id).to_string() {
+            return Err(Status::unavailable("the guest has no IPv4 address from its LAN's DHCP server yet"));
+        }
         let (reader, mut writer) = match connect(&target, port).await {
             Ok(stream) => stream.into_split(),
             Err(error) => {

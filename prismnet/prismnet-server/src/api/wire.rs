@@ -11,9 +11,9 @@ use crate::{
     metadata::{
         keys::Kind,
         records::{
-            AddressGroupRecord, Annotations, BindingRecord, FloatingIpRecord, GroupRecord, Ipv6Mode,
-            NetworkRecord, PairRecord, PlugRecord, PortRecord, RemoteRecord, RouteRecord, RouterRecord,
-            RuleRecord, SubnetRecord,
+            AddressGroupRecord, Annotations, BindingRecord, FloatingIpRecord, ForwardRecord, GroupRecord,
+            Ipv6Mode, LanRecord, NetworkRecord, PairRecord, PlugRecord, PortRecord, RemoteRecord,
+            RouteRecord, RouterRecord, RuleRecord, SubnetRecord,
         },
     },
     quota::{QuotaUsage, resource_name},
@@ -29,6 +29,8 @@ pub(super) fn network(
     let Stored { project, id, version, record } = stored;
     let (physical_network, vlan_id) =
         record.physical.map(|physical| (physical.name, physical.vlan)).unwrap_or_default();
+    let LanRecord { interface, nodes, vlan } = record.lan.unwrap_or_default();
+    let node_entries = nodes.into_iter().map(|(node, interface)| format!("{node}={interface}"));
     v1::Network {
         id: id.to_string(),
         project_id: project,
@@ -39,7 +41,8 @@ pub(super) fn network(
         shared: record.is_shared,
         external: record.is_external,
         physical_network,
-        vlan_id: vlan_id.unwrap_or_default().into(),
+        vlan_id: vlan_id.or(vlan).unwrap_or_default().into(),
+        lan_interfaces: interface.into_iter().chain(node_entries).collect(),
         vni: if is_for_operators { record.vni } else { 0 },
         port_security_enabled: record.guards_ports,
         dns_domain: record.dns_domain,
@@ -74,6 +77,7 @@ pub(super) fn subnet(stored: Stored<SubnetRecord>) -> v1::Subnet {
         gateway: record.gateway.map(|gateway| gateway.to_string()).unwrap_or_default(),
         allocation_ranges: record.ranges.iter().map(range).collect(),
         dhcp: record.has_dhcp,
+        routed: record.is_routed,
         dns_servers: record.dns_servers.iter().map(ToString::to_string).collect(),
         host_routes: record.routes.iter().map(route).collect(),
         ipv6_mode: ipv6_mode(record.ipv6_mode).into(),
@@ -96,10 +100,10 @@ fn ipv6_mode(mode: Option<Ipv6Mode>) -> v1::Ipv6Mode {
 
 pub(super) fn port(stored: Stored<PortRecord>) -> v1::Port {
     let Stored { project, id, version, record } = stored;
-    let fixed_ips = record
-        .addresses
-        .iter()
-        .map(|fixed| v1::FixedIp { subnet_id: fixed.subnet.to_string(), address: fixed.address.to_string() });
+    let fixed_ips = record.addresses.iter().map(|fixed| v1::FixedIp {
+        subnet_id: if fixed.subnet == record.network { String::new() } else { fixed.subnet.to_string() },
+        address: fixed.address.to_string(),
+    });
     v1::Port {
         id: id.to_string(),
         project_id: project,
@@ -116,6 +120,8 @@ pub(super) fn port(stored: Stored<PortRecord>) -> v1::Port {
         device_owner: record.device_owner,
         binding: record.binding.map(binding),
         bandwidth_mbps: record.bandwidth_mbps.unwrap_or(0),
+        dhcp_server: record.is_dhcp_server,
+        forwards: record.forwards.iter().map(forward).collect(),
         dns_name: record.dns_name,
         version: version.0,
         created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
@@ -130,6 +136,15 @@ fn prefix(prefix: &IpNet) -> String {
     match prefix.prefix_len() == prefix.max_prefix_len() {
         true => prefix.addr().to_string(),
         false => prefix.to_string(),
+    }
+}
+
+fn forward(record: &ForwardRecord) -> v1::PortForward {
+    v1::PortForward {
+        protocol: record.protocol.into(),
+        first_port: record.first_port.into(),
+        last_port: record.last_port.into(),
+        guest_port: record.guest_port.into(),
     }
 }
 

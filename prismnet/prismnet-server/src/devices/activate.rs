@@ -1,6 +1,6 @@
 //! Brings interfaces up and configures the guest side of ports.
 
-use std::{collections::BTreeSet, io, sync::Arc, time::Instant};
+use std::{collections::BTreeSet, fs, io, sync::Arc, time::Instant};
 
 use prismnet_fabric::reserved::NAT_NETWORK;
 use rtnetlink::{LinkUnspec, packet_route::RouteNetlinkMessage};
@@ -35,6 +35,7 @@ impl Devices {
         }
         match state.local.outsides.get(&NAT_NETWORK) {
             Some(link) => {
+                self.nat.set_forwards(specs.plugs.values().flat_map(|plug| &plug.forwards));
                 let result = self
                     .nat
                     .ensure(&mut self.netlink, *link, specs.vxlan_port())
@@ -49,12 +50,14 @@ impl Devices {
             let vlan = specs.uplinks.get(vni).and_then(|vlan| vlan.vlan.as_ref());
             // Bring up only our VLAN interfaces. PrismNET does not own the physical ones.
             if let Some((_, device)) = vlan
-                && let Err(error) = self.bring_up(*index)
+                && self.links.get_by_name(device).is_some_and(|link| link.index == *index)
+                && let Err(error) = isolate_vlan(device).and_then(|()| self.bring_up(*index))
             {
                 let device_error = DeviceError::Configure(device.clone(), error);
                 state.errors.insert(Purpose::Uplink(*vni), device_error);
             }
         }
+        self.activate_lans(state);
         for (id, device) in &state.local.devices {
             if let Some(plug) = specs.plugs.get(id)
                 && let Err(device_error) = self.configure_port(*id, plug, device.interface)
@@ -126,6 +129,7 @@ impl Devices {
     /// Deletes all our interfaces and waits until they are gone.
     pub(crate) fn remove(mut self) -> io::Result<()> {
         self.nat.remove();
+        self.release_lans(|_| false);
         let owned =
             self.links.all().filter(|link| link.group | 1 == self.link_group | 1).map(|link| link.index);
         let owned: BTreeSet<u32> = owned.collect();
@@ -134,4 +138,25 @@ impl Devices {
         self.deletions.wait(self.link_group | 1)?;
         Ok(())
     }
+}
+
+/// Gives our VLAN interface an IPv6 link-local address, with which the kernel resolves the guests' neighbours,
+/// and keeps it from taking addresses and routes from the VLAN's router.
+fn isolate_vlan(name: &str) -> io::Result<()> {
+    let path = |setting: &str| format!("/proc/sys/net/ipv6/conf/{name}/{setting}");
+    match ["accept_ra", "addr_gen_mode"].map(|setting| fs::read_to_string(path(setting))) {
+        // The kernel has no IPv6.
+        [Err(error), _] if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        [Ok(accepts), Ok(mode)] if accepts == "0\n" && mode == "0\n" => return Ok(()),
+        _ => {}
+    }
+    // Switching IPv6 off drops what an earlier release let the interface learn.
+    let settings = [
+        ("disable_ipv6", "1"),
+        ("accept_ra", "0"),
+        ("accept_dad", "0"),
+        ("addr_gen_mode", "0"),
+        ("disable_ipv6", "0"),
+    ];
+    settings.into_iter().try_for_each(|(setting, value)| fs::write(path(setting), value))
 }

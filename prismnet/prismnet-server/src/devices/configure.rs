@@ -7,7 +7,10 @@ use std::{
 };
 
 use photon_addresses::link::is_routable;
-use prismnet_fabric::{Device, LocalState, Mac, reserved::NAT_NETWORK};
+use prismnet_fabric::{
+    Device, LocalState, Mac, Vni,
+    reserved::{NAT_NETWORK, ROUTED_NETWORK},
+};
 use prismnet_proto::hosts::alias_interface;
 use rtnetlink::{LinkUnspec, packet_route::RouteNetlinkMessage};
 use uuid::Uuid;
@@ -17,6 +20,7 @@ use super::{
     SERVICES_LINK, Uplink, addressing, create, host,
     links::Link,
     namespace::Namespace,
+    routes,
     steps::{LinkSpec, Steps, plan_steps},
     tap::Tap,
 };
@@ -56,6 +60,13 @@ impl Devices {
             self.configured_ports.retain(|id, _| specs.plugs.contains_key(id));
         }
         let mut state = self.collect_state(specs, errors);
+        if specs.uplinks.contains_key(&ROUTED_NETWORK) {
+            let routes = routes::read(&mut self.netlink)?;
+            match self.routed_uplink(&routes, &state.local.outsides) {
+                Ok(index) => drop(state.local.outsides.insert(ROUTED_NETWORK, index)),
+                Err(error) => drop(state.errors.insert(Purpose::Uplink(ROUTED_NETWORK), error)),
+            }
+        }
         if !specs.uplinks.is_empty() {
             state.addresses = addressing::all_addresses(&mut self.netlink)?
                 .into_keys()
@@ -98,13 +109,16 @@ impl Devices {
         for (vni, uplink) in &specs.uplinks {
             let Some((_, device)) = &uplink.vlan else { continue };
             // A missing parent interface is reported later, when the state is collected.
-            let Some(parent) = self.physical_link(uplink) else { continue };
+            let Some(parent) = self.physical_link(uplink).filter(|_| self.host_vlan(uplink).is_none()) else {
+                continue;
+            };
             let must_recreate =
                 self.links.get_by_name(device).is_some_and(|link| link.peer_or_parent != Some(parent.index));
             let spec =
                 LinkSpec { purpose: Purpose::Uplink(*vni), kind: VLAN, mtu: parent.mtu, must_recreate };
             desired.insert(device, spec);
         }
+        desired.extend(self.desired_patches(specs));
         for (id, plug) in &specs.plugs {
             let kind = if matches!(plug.attachment, PlugRecord::Tap { .. }) { TAP } else { VETH };
             let purpose = Purpose::Port(*id);
@@ -140,6 +154,28 @@ impl Devices {
 
     fn physical_link(&self, uplink: &Uplink) -> Option<&Link> {
         self.links.get_by_name(uplink.interface.as_deref()?)
+    }
+
+    /// Returns the host's own interface in an uplink's VLAN. A card can have only one per VLAN.
+    fn host_vlan(&self, uplink: &Uplink) -> Option<&Link> {
+        let (vlan, _) = uplink.vlan.as_ref()?;
+        let parent = self.physical_link(uplink)?.index;
+        let mut foreign = self.links.all().filter(|link| link.group | 1 != self.link_group | 1);
+        foreign.find(|link| link.vlan == Some(*vlan) && link.peer_or_parent == Some(parent))
+    }
+
+    /// Returns the interface of the IPv6 default route. An interface can be the uplink of only one network.
+    fn routed_uplink(
+        &self,
+        routes: &[routes::Route],
+        uplinks: &BTreeMap<Vni, u32>,
+    ) -> Result<u32, DeviceError> {
+        let link = routes::ipv6_default_interface(routes).and_then(|index| self.links.get(index));
+        let link = link.ok_or(DeviceError::NoIpv6Route)?;
+        match uplinks.values().any(|index| *index == link.index) {
+            true => Err(DeviceError::UplinkInUse(link.name.clone())),
+            false => Ok(link.index),
+        }
     }
 
     pub(super) fn schedule_deletion(&mut self, index: u32) {
@@ -185,6 +221,9 @@ impl Devices {
                 self.link_group,
             )
             .map_err(create_error)?,
+            Purpose::Uplink(vni) if specs.lans.contains_key(&vni) => {
+                self.create_patch(&specs.lans[&vni]).map_err(create_error)?;
+            }
             Purpose::Uplink(vni) => {
                 let uplink = specs.uplinks.get(&vni);
                 let parent = uplink.and_then(|uplink| self.physical_link(uplink)).map(|parent| parent.index);
@@ -266,9 +305,9 @@ impl Devices {
                 }
             }
         }
-        for (vni, uplink) in &specs.uplinks {
+        for (vni, uplink) in specs.uplinks.iter().filter(|(vni, _)| **vni != ROUTED_NETWORK) {
             let link = match &uplink.vlan {
-                Some((_, device)) => owned_link(device),
+                Some((_, device)) => owned_link(device).or_else(|| self.host_vlan(uplink)),
                 None => self.physical_link(uplink),
             };
             if let Some(link) = link
@@ -299,6 +338,7 @@ impl Devices {
             local,
             overlay,
             services,
+            lans: self.collect_lans(specs, &mut errors),
             errors,
             vips,
             addresses: Vec::new(),

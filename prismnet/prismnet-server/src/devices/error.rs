@@ -51,4 +51,18 @@ pub(crate) enum DeviceError {
     NoInterface(String, String),
     #[error("the node has no interface configured for the physical network {0}; set node.physical")]
     NoUplink(String),
+    #[error(
+        "the node has no interface {0} for a LAN network; name another with: photon net update NETWORK --lan NODE=INTERFACE"
+    )]
+    NoLanInterface(String),
+    #[error("another LAN network has the same VLAN on the interface {0}")]
+    LanInUse(String),
+    #[error("the interface {0} of a LAN network is not an Ethernet interface")]
+    NotEthernet(String),
+    #[error("the node has no IPv6 default route, which a routed subnet needs")]
+    NoIpv6Route,
+    #[error(
+        "a physical network uses the interface {0}; connect the routed subnet to a router on that network instead"
+    )]
+    UplinkInUse(String),
 }

@@ -87,7 +87,13 @@ pub(crate) fn inspect_host(
         .physical
         .iter()
         .filter_map(|(network, name)| Some((network.clone(), Link::find(&mut netlink, name).ok()?.mtu)));
+    let is_in_use =
+        |index: &u32| addresses.iter().any(|(address, other)| other == index && is_routable(*address));
+    let link_local = addresses.iter().filter(|(address, index)| {
+        matches!(address, IpAddr::V6(address) if address.is_unicast_link_local()) && is_in_use(index)
+    });
+    let link_local = link_local.map(|(address, _)| *address).collect();
     let addresses =
         addresses.into_keys().filter(|address| is_routable(*address) && *address != NAT_HOST).collect();
-    Ok(LinksRecord { addresses, mtu, physical_mtus: mtus.collect(), exposure })
+    Ok(LinksRecord { addresses, link_local, mtu, physical_mtus: mtus.collect(), exposure })
 }

@@ -5,12 +5,13 @@ use std::{
     io,
 };
 
+use prismnet_fabric::Mac;
 use rtnetlink::{
     LinkUnspec,
     packet_core::NLM_F_ACK,
     packet_route::{
         AddressFamily, RouteNetlinkMessage,
-        link::{LinkAttribute, LinkExtentMask, LinkFlags, LinkHeader, LinkMessage},
+        link::{LinkAttribute, LinkExtentMask, LinkFlags, LinkHeader, LinkLayerType, LinkMessage},
     },
 };
 
@@ -20,6 +21,7 @@ const RTM_NEWLINK: u16 = 16;
 const RTM_DELLINK: u16 = 17;
 /// The size of `struct ifinfomsg`.
 const HEAD_BYTES: usize = 16;
+const IFLA_ADDRESS: u16 = 1;
 const IFLA_IFNAME: u16 = 3;
 const IFLA_MTU: u16 = 4;
 const IFLA_LINK: u16 = 5;
@@ -28,6 +30,7 @@ const IFLA_LINKINFO: u16 = 18;
 const IFLA_GROUP: u16 = 27;
 const IFLA_INFO_KIND: u16 = 1;
 const IFLA_INFO_DATA: u16 = 2;
+const IFLA_VLAN_ID: u16 = 1;
 const IFLA_VXLAN_PORT: u16 = 15;
 
 /// An interface.
@@ -41,6 +44,10 @@ pub(super) struct Link {
     /// The link group, by which a node recognizes its own interfaces.
     pub(super) group: u32,
     pub(super) is_up: bool,
+    pub(super) is_promiscuous: bool,
+    /// `None` unless it is an Ethernet interface.
+    pub(super) mac: Option<Mac>,
+    pub(super) vlan: Option<u16>,
     /// The index of the veth peer or of the parent interface.
     pub(super) peer_or_parent: Option<u32>,
     /// The bridge or bond that it is a member of.
@@ -70,8 +77,11 @@ impl Link {
         let header =
             LinkHeader::parse(body).ok().filter(|header| header.interface_family == AddressFamily::Unspec)?;
         let is_up = header.flags.contains(LinkFlags::Up);
-        let mut link = Self { index: header.index, is_up, ..Self::default() };
+        let is_promiscuous = header.flags.contains(LinkFlags::Promisc);
+        let is_ethernet = header.link_layer_type == LinkLayerType::Ether;
+        let mut link = Self { index: header.index, is_up, is_promiscuous, ..Self::default() };
         for_each_attribute(body.get(HEAD_BYTES..)?, |kind, data| match kind {
+            IFLA_ADDRESS if is_ethernet => link.mac = data.try_into().ok().map(Mac),
             IFLA_IFNAME => link.name = parse_string(data),
             IFLA_MTU => link.mtu = parse_u32(data).unwrap_or_default(),
             IFLA_LINK => link.peer_or_parent = parse_u32(data),
@@ -84,6 +94,12 @@ impl Link {
                     for_each_attribute(data, |setting, data| {
                         if setting == IFLA_VXLAN_PORT {
                             link.vxlan_port = data.first_chunk().copied().map(u16::from_be_bytes);
+                        }
+                    });
+                } else if part == IFLA_INFO_DATA && link.kind == "vlan" {
+                    for_each_attribute(data, |setting, data| {
+                        if setting == IFLA_VLAN_ID {
+                            link.vlan = data.first_chunk().copied().map(u16::from_ne_bytes);
                         }
                     });
                 }
@@ -204,6 +220,10 @@ impl Links {
         {
             self.by_name.remove(&link.name);
         }
+    }
+
+    pub(super) fn get(&self, index: u32) -> Option<&Link> {
+        self.by_index.get(&index)
     }
 
     pub(super) fn get_by_name(&self, name: &str) -> Option<&Link> {

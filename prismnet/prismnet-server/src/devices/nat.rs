@@ -9,6 +9,7 @@
 use std::{
     collections::BTreeSet,
     env, io,
+    ops::RangeInclusive,
     path::PathBuf,
     process::{Command, Stdio},
     time::{Duration, Instant},
@@ -25,6 +26,7 @@ use super::{
 };
 use crate::{
     access::PrivilegedTraffic,
+    metadata::records::ForwardRecord,
     plan::hosts::{self, NAT_GUESTS, NAT_HOST},
 };
 
@@ -49,7 +51,9 @@ pub(super) struct Nat {
     rules: String,
     listing: Vec<u8>,
     privileged: Vec<PrivilegedTraffic>,
-    /// `privileged` has changed since the last successful check.
+    /// The ports that lead to local guests.
+    forwards: Vec<ForwardRecord>,
+    /// `privileged` or `forwards` has changed since the last successful check.
     is_outdated: bool,
 }
 
@@ -66,6 +70,12 @@ impl Devices {
 }
 
 impl Nat {
+    pub(super) fn set_forwards<'a>(&mut self, forwards: impl Iterator<Item = &'a ForwardRecord>) {
+        let forwards: Vec<ForwardRecord> = forwards.copied().collect();
+        self.is_outdated |= self.forwards != forwards;
+        self.forwards = forwards;
+    }
+
     /// Sets up or repairs the link's address, the firewall rules and forwarding.
     pub(super) fn ensure(&mut self, netlink: &mut Netlink, link: u32, vxlan_port: u16) -> io::Result<()> {
         let is_recent =
@@ -77,7 +87,8 @@ impl Nat {
         host::configure(netlink, host_end, IpNet::new_assert(NAT_HOST, 30), INTERNAL_MTU)?;
         self.restricted.insert(host_end);
         let forwarding = Forwarding::find(netlink, &self.restricted)?;
-        let rules = ruleset(vxlan_port, &forwarding.interfaces, &self.privileged);
+        let rules =
+            ruleset(vxlan_port, &forwarding.interfaces, &self.privileged) + &forward_rules(&self.forwards);
         let is_intact = run("nft", &[LIST]).is_ok_and(|listing| listing == self.listing);
         if !is_intact || rules != self.rules {
             run("nft", &[&rules])?;
@@ -141,6 +152,7 @@ fn ruleset(vxlan_port: u16, restricted: &BTreeSet<u32>, privileged: &[Privileged
          add rule ip prismnet forward iif {host_end} ct state new icmp code != 0 drop; \
          add rule ip prismnet forward iif {host_end} accept; \
          add rule ip prismnet forward oif {host_end} ct state established,related accept; \
+         add rule ip prismnet forward oif {host_end} ct status dnat accept; \
          add rule ip prismnet forward oif {host_end} drop"
     );
     for interface in restricted.iter().filter(|interface| **interface != host_end) {
@@ -177,12 +189,38 @@ fn selector(traffic: &PrivilegedTraffic) -> Option<String> {
     let prefixes: Vec<String> = IpNet::aggregate(&ipv4).iter().map(ToString::to_string).collect();
     let destinations = format!("ip daddr {{ {} }}", prefixes.join(", "));
     let Some(protocol) = traffic.protocol else { return Some(destinations) };
-    let first = traffic.ports.start();
-    let last = traffic.ports.end();
-    let ports = if first == last { first.to_string() } else { format!("{first}-{last}") };
+    let ports = port_range(&traffic.ports);
     PORT_PROTOCOLS
         .contains(&protocol)
         .then(|| format!("{destinations} meta l4proto {protocol} th dport {ports}"))
+}
+
+/// Builds the rules that send forwarded ports into the NAT link, where the program finds their guests. Loopback
+/// and the links to guest networks keep their ports.
+fn forward_rules(forwards: &[ForwardRecord]) -> String {
+    let mut rules = String::new();
+    for protocol in forwards.iter().map(|forward| forward.protocol).collect::<BTreeSet<_>>() {
+        let mut ranges: Vec<_> = forwards.iter().filter(|forward| forward.protocol == protocol).collect();
+        // A set must not have overlapping elements, which two concurrent requests can produce.
+        ranges.sort_by_key(|forward| forward.first_port);
+        ranges.dedup_by(|later, earlier| later.overlaps(**earlier));
+        let ranges: Vec<String> = ranges.into_iter().map(|forward| port_range(&forward.ports())).collect();
+        let ports = ranges.join(", ");
+        for hook in ["prerouting", "output"] {
+            rules += &format!(
+                "; add chain ip prismnet {hook} {{ type nat hook {hook} priority -100; }}; \
+                 add rule ip prismnet {hook} meta l4proto {protocol} th dport {{ {ports} }} \
+                 ip daddr != {{ 127.0.0.0/8, 169.254.0.0/16 }} fib daddr type local dnat to {NAT_GUESTS}"
+            );
+        }
+    }
+    rules
+}
+
+fn port_range(ports: &RangeInclusive<u16>) -> String {
+    let first = ports.start();
+    let last = ports.end();
+    if first == last { first.to_string() } else { format!("{first}-{last}") }
 }
 
 fn iptables(command: &str, direction: &str) -> io::Result<Vec<u8>> {

@@ -84,6 +84,14 @@ pub(super) fn default_interfaces(routes: &[Route]) -> &[u32] {
     best.map(|route| route.interfaces.as_slice()).unwrap_or_default()
 }
 
+/// Returns the interface of the best IPv6 default route.
+pub(super) fn ipv6_default_interface(routes: &[Route]) -> Option<u32> {
+    let defaults =
+        routes.iter().filter(|route| is_default(route) && route.is_main && route.kind == RTN_UNICAST);
+    let best = defaults.filter(|route| route.destination.addr().is_ipv6()).min_by_key(|route| route.metric);
+    best?.interfaces.first().copied()
+}
+
 /// Classifies routes, given the interfaces of the uplink.
 pub(super) fn exposure(routes: &[Route], uplinks: &[u32]) -> Exposure {
     let nat_link = IpNet::new_assert(NAT_HOST, 30);

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, net::IpAddr, slice};
 
 use ipnet::IpNet;
 use metadata_store::{MetadataStore as _, StoreError};
+use prismnet_fabric::Mac;
 use prismnet_proto::{
     hosts::HOSTS,
     v1::{NetworkSpec, RuleSpec, SubnetSpec},
@@ -122,7 +123,7 @@ impl Change for CreateVip<'_> {
         }
         let network = transaction.network(self.subnet.record.network, |network| network.is_shared).await?;
         let subnets = slice::from_ref(self.subnet);
-        let initial = spec::new_port(network.id, prismnet_fabric::Mac::NETWORK, false);
+        let initial = spec::new_port(network.id, Mac::NETWORK, false);
         let context = AllocationContext { subnets, mac: initial.mac, current: &[], may_be_gateway: false };
         let fixed_ip = transaction
             .allocate(AddressRequest { subnet: None, address: self.address }, context, &[])
@@ -158,6 +159,8 @@ pub(crate) struct ClaimAddress {
     pub(crate) address: IpAddr,
     /// A sequence number, higher than that of the previous claim.
     pub(crate) number: u64,
+    /// The MAC address from which it was announced.
+    pub(crate) mac: Mac,
 }
 
 impl Change for ClaimAddress {
@@ -170,6 +173,8 @@ impl Change for ClaimAddress {
             let oldest = record.claims.values().min().copied();
             record.claims.retain(|_, number| Some(*number) != oldest);
         }
+        record.claim_macs.insert(self.address, self.mac);
+        record.claim_macs.retain(|address, mac| *mac != record.mac && record.claims.contains_key(address));
         let key = keys::object(Kind::Port, transaction.project, self.port);
         Ok(transaction.records.replace(key, version, &record)?)
     }

@@ -8,7 +8,10 @@ use prismnet_fabric::Vni;
 use prismnet_proto::v1::{NetworkSpec, SubnetSpec};
 use uuid::Uuid;
 
-use super::{Change, CloseNewCloud, EditError, Stored, subnets::SUBNETS_MAX, transaction::Transaction};
+use super::{
+    Change, CloseNewCloud, EditError, Stored, lans::ensure_may_have_subnets, subnets::SUBNETS_MAX,
+    transaction::Transaction,
+};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -54,11 +57,15 @@ impl Change for CreateNetwork<'_> {
         if let Some(physical) = &record.physical {
             transaction.claim_segment(physical, &owner).await?;
         }
+        if let Some(lan) = &record.lan {
+            transaction.ensure_lan_unused(id, lan).await?;
+        }
         transaction.add(Kind::Network, id, &record)?;
         transaction.update_public_index(id, None, Some(&record))?;
         let mut subnets = Vec::new();
         let mut cidrs = Vec::new();
         for (index, spec) in spec::validate_len("subnets", self.subnets, SUBNETS_MAX)?.iter().enumerate() {
+            ensure_may_have_subnets(&record)?;
             let created = transaction.add_subnet((id, record.mtu), spec, &cidrs).await;
             let created = created.map_err(|error| error.within("subnets", index))?;
             cidrs.push(created.1.cidr);
@@ -86,6 +93,9 @@ impl Change for UpdateNetwork<'_> {
         let record = NetworkRecord { stamp: transaction.restamp(&before.stamp), ..record };
         if record.has_nat && !before.has_nat {
             transaction.ensure_nat_allowed().await?;
+        }
+        if let Some(lan) = record.lan.as_ref().filter(|_| record.lan != before.lan) {
+            transaction.ensure_lan_unused(self.id, lan).await?;
         }
         if record.mtu < before.mtu {
             let network = Stored {

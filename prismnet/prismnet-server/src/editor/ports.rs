@@ -45,6 +45,12 @@ impl Change for CreatePort<'_> {
         transaction.prefetch_for_port(&network, self.spec).await?;
         let initial = spec::new_port(network.id, ipam::port_mac(rand::random()), network.record.guards_ports);
         let mut record = spec::port(self.spec, initial.clone())?;
+        spec::check_lan_port(
+            self.spec,
+            (&initial, &record),
+            &network.record,
+            transaction.author.is_operator,
+        )?;
         transaction.ensure_no_spoofing(&initial, &record).await?;
         if self.spec.mac_address.is_some() {
             transaction.ensure_mac_free(&record).await?;
@@ -61,6 +67,7 @@ impl Change for CreatePort<'_> {
         record.binding.clone_from(&self.binding);
         record.stamp = transaction.stamp();
         let id = Uuid::now_v7();
+        transaction.check_forwards(id, (&initial, &record), &network.record).await?;
         transaction.add_port(id, &record).await?;
         if network.project != transaction.project {
             transaction.records.put_unchecked(keys::guest_port(network.id, id), &UseRecord::default())?;
@@ -90,6 +97,9 @@ impl Change for UpdatePort<'_> {
             transaction.object_at_version(Kind::Port, self.id, self.expected).await?;
         ensure_unmanaged(&before)?;
         let mut record = spec::port(self.spec, before.clone())?;
+        // The port is already in the network, so no access check is needed.
+        let network = transaction.network(record.network, |_network| true).await?;
+        spec::check_lan_port(self.spec, (&before, &record), &network.record, transaction.author.is_operator)?;
         transaction.ensure_no_spoofing(&before, &record).await?;
         record.groups = transaction.resolve_groups(self.spec, &record, Some(&before.groups)).await?;
         let is_mac_changed = record.mac != before.mac;
@@ -109,12 +119,13 @@ impl Change for UpdatePort<'_> {
             transaction.ensure_mac_free(&record).await?;
         }
         if is_mac_changed || self.spec.fixed_ips.is_some() {
-            record.addresses = self.addresses(transaction, &record).await?;
+            record.addresses = self.addresses(transaction, &network, &record).await?;
             let is_removed = |fixed_ip: &&FixedAddress| !record.addresses.contains(fixed_ip);
             let removed: Vec<_> =
                 before.addresses.iter().filter(is_removed).map(|fixed_ip| fixed_ip.address).collect();
             transaction.ensure_no_floating_ips(self.id, &removed).await?;
         }
+        transaction.check_forwards(self.id, (&before, &record), &network.record).await?;
         record.stamp = transaction.restamp(&before.stamp);
         transaction.change_port(self.id, (version, &before), &record).await?;
         Ok(record)
@@ -126,12 +137,15 @@ impl UpdatePort<'_> {
     async fn addresses(
         &self,
         transaction: &mut Transaction<'_, '_>,
+        network: &Stored<NetworkRecord>,
         record: &PortRecord,
     ) -> Result<Vec<FixedAddress>, EditError> {
-        // The port is already in the network, so no access check is needed.
-        let network = transaction.network(record.network, |_network| true).await?;
-        let subnets = transaction.subnets_of(&network).await?;
-        let may_be_gateway = transaction.controls_routing(&network);
+        // A LAN's router gives another MAC address other addresses.
+        if network.record.lan.is_some() {
+            return Ok(Vec::new());
+        }
+        let subnets = transaction.subnets_of(network).await?;
+        let may_be_gateway = transaction.controls_routing(network);
         let context = AllocationContext {
             subnets: &subnets,
             mac: record.mac,

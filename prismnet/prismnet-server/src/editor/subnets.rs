@@ -7,7 +7,7 @@ use photon_records::read;
 use prismnet_proto::v1::SubnetSpec;
 use uuid::Uuid;
 
-use super::{Change, EditError, Stored, transaction::Transaction};
+use super::{Change, EditError, Stored, lans::ensure_may_have_subnets, transaction::Transaction};
 use crate::{
     ipam,
     metadata::{
@@ -33,6 +33,7 @@ impl Change for CreateSubnet<'_> {
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, record): (_, NetworkRecord) = transaction.object(Kind::Network, self.network).await?;
+        ensure_may_have_subnets(&record)?;
         let network = Stored { project: transaction.project.to_owned(), id: self.network, version, record };
         transaction.touch::<NetworkRecord>(Kind::Network, self.network).await?;
         transaction.guard(Kind::Network, &network);
@@ -63,6 +64,9 @@ impl Change for UpdateSubnet<'_> {
             transaction.object_at_version(Kind::Subnet, self.id, self.expected).await?;
         let record = spec::subnet(self.spec, Some(before.clone()))?;
         let record = SubnetRecord { stamp: transaction.restamp(&before.stamp), ..record };
+        if record.is_routed && !before.is_routed {
+            transaction.check_routed(self.id, &record).await?;
+        }
         if record.gateway != before.gateway {
             transaction.validate_gateway_change(self.id, &before, &record).await?;
         }
@@ -102,6 +106,9 @@ impl Transaction<'_, '_> {
     ) -> Result<(Uuid, SubnetRecord), EditError> {
         let record = SubnetRecord { network, stamp: self.stamp(), ..spec::subnet(spec, None)? };
         ensure_no_overlap(record.cidr, existing)?;
+        if record.is_routed {
+            self.check_routed(Uuid::nil(), &record).await?;
+        }
         if !spec::mtu_supports(mtu, record.cidr) {
             let mtu_min = spec::IPV6_MTU_MIN;
             let accepted =

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
+    ops::RangeInclusive,
 };
 
 use ipnet::IpNet;
@@ -44,6 +45,9 @@ pub(crate) struct NetworkRecord {
     /// The other projects that may use an external or shared network; `None` for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) allowed_projects: Option<BTreeSet<String>>,
+    /// Set if the guests are directly on a LAN. Such a network has no subnets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lan: Option<LanRecord>,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Annotations::is_empty")]
     pub(crate) notes: Annotations,
@@ -70,6 +74,26 @@ pub(crate) struct PhysicalRecord {
     pub(crate) vlan: Option<u16>,
 }
 
+/// The nodes' connections to a LAN.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LanRecord {
+    /// The interface of the nodes that have no entry in `nodes`. With `None`, they are not on the LAN.
+    pub(crate) interface: Option<String>,
+    /// Interfaces by node name.
+    pub(crate) nodes: BTreeMap<String, String>,
+    /// `None`: untagged.
+    pub(crate) vlan: Option<u16>,
+}
+
+impl LanRecord {
+    /// Stands for each node's uplink in place of an interface name.
+    pub(crate) const UPLINK: &str = "uplink";
+
+    pub(crate) fn interface_of(&self, node: &str) -> Option<&str> {
+        self.nodes.get(node).or(self.interface.as_ref()).map(String::as_str)
+    }
+}
+
 impl Entity for NetworkRecord {
     const KIND: &'static str = "Network";
     const SCHEMA: u32 = 1;
@@ -91,6 +115,9 @@ pub(crate) struct SubnetRecord {
     pub(crate) routes: Vec<RouteRecord>,
     /// Set only for IPv6 subnets.
     pub(crate) ipv6_mode: Option<Ipv6Mode>,
+    /// The nodes route this IPv6 prefix through their own default route.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_routed: bool,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Annotations::is_empty")]
     pub(crate) notes: Annotations,
@@ -125,7 +152,16 @@ pub(crate) struct PortRecord {
     pub(crate) description: String,
     pub(crate) is_enabled: bool,
     pub(crate) mac: Mac,
+    /// In a LAN network, the addresses that the guest was seen to have. Their subnet is the network's ID.
     pub(crate) addresses: Vec<FixedAddress>,
+    /// The IPv6 link-local addresses that the guest uses in a LAN network.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) link_local: BTreeSet<IpAddr>,
+    /// The guest may serve DHCP and advertise itself as a router in a LAN network.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_dhcp_server: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) forwards: Vec<ForwardRecord>,
     /// Port security: the port may send only from its own addresses, and `groups` apply to it.
     pub(crate) is_guarded: bool,
     pub(crate) groups: BTreeSet<Uuid>,
@@ -144,6 +180,9 @@ pub(crate) struct PortRecord {
     /// port with the highest number.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) claims: BTreeMap<IpAddr, u64>,
+    /// The MAC addresses from which shared addresses were announced, unless they are the port's own.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) claim_macs: BTreeMap<IpAddr, Mac>,
     /// For a load balancer's port: the address on which every node listens for its traffic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) alias: Option<IpAddr>,
@@ -167,6 +206,28 @@ pub(crate) struct PairRecord {
     pub(crate) prefix: IpNet,
     /// `None` for the port's own MAC address.
     pub(crate) mac: Option<Mac>,
+}
+
+/// A range of TCP or UDP ports that the guest's node forwards to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ForwardRecord {
+    pub(crate) protocol: u8,
+    pub(crate) first_port: u16,
+    pub(crate) last_port: u16,
+    /// The guest's port for `first_port`.
+    pub(crate) guest_port: u16,
+}
+
+impl ForwardRecord {
+    pub(crate) fn ports(self) -> RangeInclusive<u16> {
+        self.first_port..=self.last_port
+    }
+
+    pub(crate) fn overlaps(self, other: Self) -> bool {
+        self.protocol == other.protocol
+            && self.first_port <= other.last_port
+            && other.first_port <= self.last_port
+    }
 }
 
 /// Where a port is attached.
@@ -366,6 +427,9 @@ pub(crate) struct HostRecord {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LinksRecord {
     pub(crate) addresses: BTreeSet<IpAddr>,
+    /// The IPv6 link-local addresses of the interfaces that have `addresses`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) link_local: BTreeSet<IpAddr>,
     /// The MTU of the interface that carries VXLAN.
     pub(crate) mtu: Option<u32>,
     /// MTUs by physical network name.

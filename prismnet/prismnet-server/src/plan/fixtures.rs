@@ -77,6 +77,7 @@ pub(crate) fn network(vni: Vni) -> NetworkRecord {
     NetworkRecord {
         has_hosts: false,
         allowed_projects: None,
+        lan: None,
         has_nat: false,
         name: String::new(),
         description: String::new(),
@@ -107,6 +108,7 @@ pub(crate) fn subnet(network: Uuid, cidr: &str) -> SubnetRecord {
         dns_servers: Vec::new(),
         routes: Vec::new(),
         ipv6_mode: None,
+        is_routed: false,
         stamp: Stamp::default(),
         notes: Annotations::default(),
     }
@@ -116,6 +118,10 @@ pub(crate) fn port((network, subnet): (Uuid, Uuid), address: IpAddr, node: &str)
     let plug = PlugRecord::Namespace { path: "guest".to_owned(), interface: "eth0".to_owned() };
     PortRecord {
         alias: None,
+        claim_macs: BTreeMap::new(),
+        link_local: BTreeSet::new(),
+        is_dhcp_server: false,
+        forwards: Vec::new(),
         bandwidth_mbps: None,
         claims: [].into(),
         network,

@@ -10,7 +10,10 @@ use prismnet_fabric::{Mac, Vni};
 use uuid::Uuid;
 
 use super::topology::{Topology, default_prefix};
-use crate::metadata::records::{PlugRecord, PortRecord, RouteRecord};
+use crate::metadata::records::{ForwardRecord, PlugRecord, PortRecord, RouteRecord};
+
+/// The MTU of the nodes' ports in a LAN network, whose packets must fit into VXLAN, WireGuard and IPv6.
+const LAN_HOST_MTU: u16 = 1_350;
 
 /// A port attached on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +26,7 @@ pub(crate) struct LocalPort {
     pub(crate) mac: Mac,
     pub(crate) mtu: u16,
     pub(crate) bandwidth_mbps: Option<u32>,
+    pub(crate) forwards: Vec<ForwardRecord>,
     /// The fixed addresses, each with its subnet's prefix length.
     pub(crate) addresses: BTreeSet<IpNet>,
     /// The guest's routes, from destination to next hop.
@@ -56,12 +60,14 @@ impl LocalPort {
                 default_device_name(id)
             }
         };
+        let is_lan_host = topology.lan.is_some() && matches!(attachment, PlugRecord::Host { .. });
         Some(Self {
             network: topology.vni,
             device,
             attachment,
             mac: port.mac,
-            mtu: topology.mtu,
+            mtu: if is_lan_host { topology.mtu.min(LAN_HOST_MTU) } else { topology.mtu },
+            forwards: port.forwards.clone(),
             bandwidth_mbps: port.bandwidth_mbps,
             addresses,
             routes,

@@ -10,7 +10,7 @@ use std::{
 };
 
 use ipnet::IpNet;
-use prismnet_fabric::{Hop, Network, PersistentMap, Port};
+use prismnet_fabric::{Hop, Mac, Network, PersistentMap, Port};
 use uuid::Uuid;
 
 use super::{
@@ -85,14 +85,23 @@ impl Net {
             }
         }
         next.unclaimed = ports.clone();
-        next.claims = claims::resolve(&next.claimants, source, topology);
+        let exclusive = claims::exclusive_pairs(&next.claimants, source);
+        next.claims = claims::resolve(&next.claimants, &exclusive, source, topology);
         for (address, (_, id)) in &next.claims {
             if let Some(mut port) = ports.get(id).cloned() {
-                Arc::make_mut(&mut port).addresses.insert(*address);
+                let claimant = Arc::make_mut(&mut port);
+                claimant.addresses.insert(*address);
+                let mac = source.get(id).and_then(|record| record.claim_macs.get(address));
+                // A change of the pairs may have withdrawn that MAC address.
+                if let Some(mac) =
+                    mac.filter(|mac| claimant.groups.is_none() || has_pair(claimant, *address, **mac))
+                {
+                    claimant.pairs.insert(((*address).into(), Some(*mac)));
+                }
                 ports.insert(*id, port);
             }
         }
-        let network = next.build_network(topology, ports);
+        let network = next.build_network(topology, ports, &exclusive);
         let unchanged = previous.map(|previous| &previous.network).filter(|previous| ***previous == network);
         next.network = unchanged.cloned().unwrap_or_else(|| Arc::new(network));
         Arc::new(next)
@@ -122,15 +131,21 @@ impl Net {
                 .filter(|unchanged| ***unchanged == plug);
             self.plugs.insert(id, unchanged.cloned().unwrap_or_else(|| Arc::new(plug)));
         }
-        let addresses: BTreeSet<IpAddr> = record.addresses.iter().map(|fixed| fixed.address).collect();
-        self.claimants.extend((!record.claims.is_empty()).then_some(id));
+        let mut addresses: BTreeSet<IpAddr> = record.addresses.iter().map(|fixed| fixed.address).collect();
+        addresses.extend(&record.link_local);
+        self.claimants.extend((!record.claims.is_empty() || !record.pairs.is_empty()).then_some(id));
+        let mut pairs: BTreeSet<_> = record.pairs.iter().map(|pair| (pair.prefix, pair.mac)).collect();
+        // A fixed address stays at the port's own MAC address, even if a pair allows it another.
+        let paired =
+            record.pairs.iter().filter(|pair| addresses.iter().any(|fixed| pair.prefix == (*fixed).into()));
+        pairs.extend(paired.map(|pair| (pair.prefix, None)));
         let gateway = addresses.iter().find(|address| topology.gateways.contains(*address));
         self.forwarders.extend(gateway.map(|gateway| (id, *gateway)));
         Port {
             is_enabled: record.is_enabled,
             mac: record.mac,
             addresses,
-            pairs: record.pairs.iter().map(|pair| (pair.prefix, pair.mac)).collect(),
+            pairs,
             groups: record.is_guarded.then(|| record.groups.clone()),
             machine: record
                 .binding
@@ -154,7 +169,12 @@ impl Net {
         }
     }
 
-    fn build_network(&self, topology: &Topology, ports: PersistentMap<Port>) -> Network {
+    fn build_network(
+        &self,
+        topology: &Topology,
+        ports: PersistentMap<Port>,
+        exclusive: &BTreeMap<IpNet, Uuid>,
+    ) -> Network {
         let routers = topology.router_ports.iter().filter_map(|port| self.source.get(port));
         let mut gateways: BTreeSet<IpAddr> =
             routers.flat_map(|port| &port.addresses).map(|fixed| fixed.address).collect();
@@ -163,6 +183,14 @@ impl Net {
         for forwarder in self.forwarders.values() {
             gateways.remove(forwarder);
             routes.entry(default_prefix(*forwarder)).or_insert(Hop::Port(*forwarder));
+        }
+        for (prefix, id) in exclusive.iter().filter(|(prefix, _)| topology.may_delegate(**prefix)) {
+            let addresses = self.source.get(id).into_iter().flat_map(|port| &port.addresses);
+            if let Some(fixed) =
+                addresses.into_iter().find(|fixed| fixed.address.is_ipv4() == prefix.addr().is_ipv4())
+            {
+                routes.entry(*prefix).or_insert(Hop::Port(fixed.address));
+            }
         }
         for subnet in topology.subnets.values().map(|subnet| subnet.cidr.trunc()) {
             // Traffic to an unassigned address of the subnet must be dropped instead of following a wider
@@ -183,7 +211,19 @@ impl Net {
     }
 }
 
+fn has_pair(port: &Port, address: IpAddr, mac: Mac) -> bool {
+    port.pairs.iter().any(|(prefix, paired)| *paired == Some(mac) && prefix.contains(&address))
+}
+
 impl Topology {
+    /// Whether an allowed prefix is a block inside one of the subnets, which can be routed to its port.
+    fn may_delegate(&self, prefix: IpNet) -> bool {
+        let is_inside = |cidr: IpNet| cidr.contains(&prefix) && cidr.prefix_len() < prefix.prefix_len();
+        self.physical.is_none()
+            && prefix.prefix_len() < prefix.max_prefix_len()
+            && self.subnets.values().any(|subnet| is_inside(subnet.cidr))
+    }
+
     /// Whether a port belongs to a router or a floating IP rather than to a guest.
     fn is_system_port(&self, port: Uuid) -> bool {
         self.router_ports.contains(&port) || self.floating_ip_ports.contains(&port)

@@ -11,16 +11,23 @@ use std::{
 };
 
 use ipnet::IpNet;
-use prismnet_fabric::{Float, Hop, Vni, reserved::NAT_NETWORK};
+use prismnet_fabric::{
+    Float, Hop, Vni,
+    reserved::{NAT_NETWORK, ROUTED_NETWORK},
+};
 use uuid::Uuid;
 
 use super::hosts::{NAT_GUESTS, NAT_HOST};
 use crate::{
     desired_state::{DesiredState, Records},
     metadata::records::{
-        FloatingIpRecord, NetworkRecord, PhysicalRecord, RouteRecord, RouterRecord, SubnetRecord,
+        FloatingIpRecord, LanRecord, NetworkRecord, PhysicalRecord, RouteRecord, RouterRecord, SubnetRecord,
     },
 };
+
+/// The key of the topology of [`ROUTED_NETWORK`]. No network has such a small ID.
+const ROUTED_ID: Uuid = Uuid::from_u128(1);
+const ETHERNET_MTU: u16 = 1_500;
 
 /// A network without its ports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,6 +41,8 @@ pub(crate) struct Topology {
     pub(super) is_unrecorded: bool,
     /// The underlying physical network, or `None` for an overlay network.
     pub(crate) physical: Option<PhysicalRecord>,
+    /// Set if the guests are directly on a LAN.
+    pub(crate) lan: Option<LanRecord>,
     pub(crate) subnets: BTreeMap<Uuid, Arc<SubnetRecord>>,
     /// Gateway addresses that the data plane responds on.
     pub(super) gateways: BTreeSet<IpAddr>,
@@ -108,6 +117,9 @@ impl Topologies {
                 topology.routes.entry(default_prefix(NAT_HOST)).or_insert(nat_hop);
             }
         }
+        for subnet in desired.subnets.values().filter(|subnet| subnet.is_routed) {
+            add_routed_subnet(subnet, &mut topologies);
+        }
         for floating_ip in desired.floating_ips.values() {
             add_floating_ip(floating_ip, desired, &mut topologies);
         }
@@ -121,7 +133,12 @@ impl Topologies {
 
 impl Topology {
     fn new(record: &NetworkRecord) -> Self {
+        let on_lan = Hop::Outside { network: record.vni, from: None };
+        let families: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+        let lan_routes = families.into_iter().filter(|_| record.lan.is_some());
         Self {
+            routes: lan_routes.map(|family| (default_prefix(family), on_lan)).collect(),
+            lan: record.lan.clone(),
             vni: record.vni,
             mtu: record.mtu,
             dns_domain: record.dns_domain.clone(),
@@ -166,6 +183,27 @@ impl Topology {
         }
         self.subnets.insert(id, Arc::clone(subnet));
     }
+}
+
+/// Routes a subnet through the external network that stands for each node's IPv6 default route. That network
+/// has no gateway, so the node's routing table selects the next hop.
+fn add_routed_subnet(subnet: &SubnetRecord, topologies: &mut BTreeMap<Uuid, Topology>) {
+    let Some(topology) = topologies.get_mut(&subnet.network).filter(|topology| topology.physical.is_none())
+    else {
+        return;
+    };
+    let outside = Hop::Outside { network: ROUTED_NETWORK, from: None };
+    topology.routes.entry(default_prefix(subnet.cidr.addr())).or_insert(outside);
+    let vni = topology.vni;
+    let external = topologies.entry(ROUTED_ID).or_insert_with(|| Topology {
+        vni: ROUTED_NETWORK,
+        mtu: ETHERNET_MTU,
+        is_enabled: true,
+        physical: Some(PhysicalRecord { name: String::new(), vlan: None }),
+        ..Topology::default()
+    });
+    external.routes.insert(subnet.cidr.trunc(), Hop::Network(vni));
+    external.routed.insert(vni);
 }
 
 fn add_floating_ip(

@@ -6,11 +6,13 @@ use std::{
 };
 
 use photon_runtime::errors::chain;
+use prismnet_ebpf::{LAN_PORTS_MAX, vlan_interface};
 use prismnet_fabric::{Hop, Vni, reserved::NAT_NETWORK};
 use uuid::Uuid;
 
 use crate::{
-    devices::{DeviceErrors, DeviceSpecs, NAT_LINK, Purpose, Uplink},
+    devices::{DeviceErrors, DeviceSpecs, LanSpec, NAT_LINK, Purpose, Uplink},
+    metadata::records::{LanRecord, PlugRecord},
     plan::{Plan, Topology},
 };
 
@@ -27,15 +29,34 @@ pub(super) fn device_specs(plan: &Plan, physical: &BTreeMap<String, String>) -> 
         let uplink = Uplink {
             physical: record.name.clone(),
             interface: physical.get(&record.name).cloned(),
-            vlan: record.vlan.map(|number| (number, format!("pnv{:08x}", topology.vni))),
+            vlan: record.vlan.map(|number| (number, vlan_interface(topology.vni))),
         };
         Some((topology.vni, uplink))
     };
     DeviceSpecs {
         plugs: plan.plugs().map(|(id, plug)| (id, Arc::clone(plug))).collect(),
         uplinks: plan.needed.values().filter_map(|(topology, _)| uplink_for(topology)).collect(),
+        lans: plan
+            .needed
+            .iter()
+            .filter_map(|(vni, (topology, _))| Some((*vni, lan_spec(plan, topology)?)))
+            .collect(),
         ..DeviceSpecs::default()
     }
+}
+
+/// Returns `None` unless the network is a LAN network that this node is on.
+fn lan_spec(plan: &Plan, topology: &Topology) -> Option<LanSpec> {
+    let lan = topology.lan.as_ref()?;
+    let mut interface = lan.interface_of(plan.node())?;
+    // The remembered uplink does not follow a backup route into another network.
+    let links = plan.access.hosts.get(plan.node()).and_then(|host| host.links.as_ref());
+    if interface == LanRecord::UPLINK
+        && let Some(uplink) = links.and_then(|links| links.exposure.uplinks.first())
+    {
+        interface = uplink;
+    }
+    Some(LanSpec::new(topology.vni, interface.to_owned(), lan.vlan))
 }
 
 /// Returns the local ports that have failed, each with the reason.
@@ -56,6 +77,18 @@ pub(super) fn failures(plan: &Plan, errors: &DeviceErrors) -> BTreeMap<Uuid, Str
                 mark_failed(&mut failures, plan, &reason, |network| affected.contains(&network));
             }
         }
+    }
+    for (topology, net) in plan.needed.values() {
+        let Some(lan) = &topology.lan else { continue };
+        let guests = net.plugs.iter().filter(|(_, plug)| !matches!(plug.attachment, PlugRecord::Host { .. }));
+        let (connected, reason) = match lan.interface_of(plan.node()) {
+            Some(_) => (LAN_PORTS_MAX, "the LAN network has too many ports on this node"),
+            None => (
+                0,
+                "this node is not on the LAN; add it with: photon net update NETWORK --lan NODE=INTERFACE",
+            ),
+        };
+        failures.extend(guests.skip(connected).map(|(id, _)| (*id, reason.to_owned())));
     }
     failures
 }

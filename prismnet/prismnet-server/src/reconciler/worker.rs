@@ -22,6 +22,8 @@ use super::{
     capacity,
     drops::DropCounters,
     isolator::Isolator,
+    lans,
+    leases::{self, LeaseChanges},
     requirements,
     sweeper::Sweeper,
     table_guard::TableGuard,
@@ -60,6 +62,7 @@ pub(super) struct Worker {
     /// The network namespace in which the guest services listen.
     service_namespace: Option<Arc<ServiceNamespace>>,
     guests: watch::Sender<Arc<GuestDirectory>>,
+    pub(super) leases: watch::Sender<LeaseChanges>,
     reports: StatusReporter,
     recorder: Recorder,
     drops: DropCounters,
@@ -116,6 +119,7 @@ impl Worker {
             condition,
             service_namespace,
             guests,
+            leases: watch::Sender::default(),
             reports,
             recorder,
             drops,
@@ -237,15 +241,25 @@ impl Worker {
         // A map that cannot be written must not keep the others from changing.
         let isolation_result = kernel.isolate(&self.isolator.isolation);
         let apply_result = kernel.apply(&parts).and(isolation_result);
+        let lans = lans::lans(plan, &device_state);
+        let has_new_lans = !kernel.has_lans(&lans);
+        let mut apply_result = apply_result.and(kernel.set_lans(lans));
+        if !is_settled {
+            apply_result = apply_result.and(kernel.set_forwards(&lans::forwards(&self.device_specs)));
+        }
         if is_due {
             kernel.invalidate_pins();
+            let pending = leases::pending(plan, &device_state, kernel);
+            if !pending.is_empty() || !self.leases.borrow().is_empty() {
+                self.leases.send_replace(pending);
+            }
             if let Err(error) = self.sweeper.sweep_if_due(kernel, &self.device_specs, &device_state) {
                 tracing::warn!(%error, "could not sweep the connection table");
             }
         }
         let mut attach_errors = BTreeMap::new();
         let hooks = (!is_settled).then(|| tables::hooks(&device_state));
-        if let Some(hooks) = hooks.filter(|hooks| is_due || *hooks != self.hooks) {
+        if let Some(hooks) = hooks.filter(|hooks| is_due || has_new_lans || *hooks != self.hooks) {
             attach_errors = kernel.attach(&hooks)?;
             // If any attachment failed, clear the cache so that the next pass retries.
             self.hooks = if attach_errors.is_empty() { hooks } else { BTreeMap::new() };

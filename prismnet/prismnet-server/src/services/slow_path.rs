@@ -5,6 +5,7 @@
 //! frames are dropped, as on any link.
 
 mod fragments;
+mod vrrp;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -19,9 +20,10 @@ use std::{
 use nix::sys::socket::{LinkAddr, MsgFlags, recvfrom, sendto};
 use parking_lot::Mutex;
 use photon_runtime::{StartError, Tasks, errors::chain};
+use prismnet_fabric::Mac;
 use tokio::{io::Interest, net::UdpSocket, sync::Notify, task::JoinSet, time::sleep};
 
-use super::{context::ServiceContext, directory::as_ipv4, sockets::into_tokio_socket, spawn};
+use super::{context::ServiceContext, sockets::into_tokio_socket, spawn};
 use crate::{
     devices::ServiceNamespace,
     editor::{Author, ClaimAddress, EditError, Editor},
@@ -33,6 +35,8 @@ const FRAGMENT: u8 = 1;
 const DELAY: u8 = 2;
 const CLAIM: u8 = 3;
 const REPLICATE: u8 = 4;
+const CLAIM_AND_RETURN: u8 = 5;
+const NEIGHBOR_SOLICITATION: u8 = 135;
 /// How long an out-of-order fragment is delayed so that the first fragment can arrive, and how many may be
 /// delayed at once.
 const REORDER_TIME: Duration = Duration::from_millis(50);
@@ -45,8 +49,16 @@ const PENDING_MAX: usize = 1_024;
 const WRITE_PAUSE: Duration = Duration::from_millis(20);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Interfaces and addresses, oldest first.
-type Announcements = VecDeque<(u32, IpAddr)>;
+/// A guest's use of an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Announcement {
+    interface: u32,
+    address: IpAddr,
+    mac: Mac,
+}
+
+/// Oldest first.
+type Announcements = VecDeque<Announcement>;
 
 struct SlowPath {
     socket: Arc<UdpSocket>,
@@ -100,6 +112,10 @@ impl SlowPath {
                     self.enqueue_claim(interface, frame);
                     None
                 }
+                CLAIM_AND_RETURN => {
+                    self.enqueue_claim(interface, frame);
+                    Some(vec![frame.to_vec()])
+                }
                 DELAY if delayed.len() < DELAYED_MAX => {
                     let slow_path = Arc::clone(&self);
                     let frame = frame.to_vec();
@@ -126,12 +142,10 @@ impl SlowPath {
         }
     }
 
-    /// A copy of an advertisement for each port that could share an address with its sender, addressed to it
-    /// as the next hop.
+    /// A copy of an advertisement for each port that could share an address with its sender.
     fn replicas(&self, interface: u32, frame: &[u8]) -> Option<Vec<Vec<u8>>> {
         let directory = self.service_context.directory();
         let sender = directory.guest(interface)?;
-        let rest = frame.get(6..)?;
         let peers = directory.visible_networks(sender).next()?.net.ports().iter().filter(|(id, port)| {
             let shares_address = port.pairs.iter().any(|pair| {
                 !sender.record.is_guarded
@@ -143,30 +157,26 @@ impl SlowPath {
             });
             **id != sender.port && port.binding.is_some() && (shares_address || !port.is_guarded)
         });
-        let addresses =
-            peers.filter_map(|(_, port)| port.addresses.iter().find_map(|fixed| as_ipv4(fixed.address)));
-        let replicas =
-            addresses.take(PEERS_MAX).map(|address| [&[0x0a, 0x52], &address.octets()[..], rest].concat());
-        Some(replicas.collect())
+        let replicas = peers.filter_map(|(_, peer)| vrrp::replica(frame, &sender.record, peer));
+        Some(replicas.take(PEERS_MAX).collect())
     }
 
     fn enqueue_claim(&self, interface: u32, frame: &[u8]) {
-        // The ARP sender address, or the target of a neighbour advertisement.
-        let address = match frame.get(12..14) {
-            Some([8, 6]) => {
-                frame.get(28..).and_then(|rest| rest.first_chunk::<4>()).map(|octets| IpAddr::from(*octets))
-            }
-            _ => {
-                frame.get(62..).and_then(|rest| rest.first_chunk::<16>()).map(|octets| IpAddr::from(*octets))
-            }
+        let address = match (frame.get(12..14), frame.get(54)) {
+            // The ARP sender address, the source of a neighbour solicitation, or an advertisement's target.
+            (Some([8, 6]), _) => octets_at::<4>(frame, 28).map(IpAddr::from),
+            (_, Some(&NEIGHBOR_SOLICITATION)) => octets_at::<16>(frame, 22).map(IpAddr::from),
+            _ => octets_at::<16>(frame, 62).map(IpAddr::from),
         };
+        let mac = octets_at(frame, 6).map(Mac).filter(|mac| !mac.is_group());
         let project =
             self.service_context.directory().guest(interface).map(|guest| Arc::clone(&guest.project));
-        let Some((project, address)) = project.zip(address) else { return };
+        let (Some(project), Some(address), Some(mac)) = (project, address, mac) else { return };
+        let announcement = Announcement { interface, address, mac };
         let mut pending = self.pending.lock();
         let queue = pending.entry(project).or_default();
-        if queue.len() < PENDING_MAX && !queue.contains(&(interface, address)) {
-            queue.push_back((interface, address));
+        if queue.len() < PENDING_MAX && !queue.contains(&announcement) {
+            queue.push_back(announcement);
         }
         self.announced.notify_one();
     }
@@ -178,15 +188,15 @@ impl SlowPath {
             if round.is_empty() {
                 self.announced.notified().await;
             }
-            for (interface, address) in round {
-                let Some((project, claim)) = self.claim(interface, address) else { continue };
+            for announcement in round {
+                let Some((project, claim)) = self.claim(announcement) else { continue };
                 let result = editor.edit(&project, &author, &claim).await;
                 sleep(WRITE_PAUSE).await;
                 if let Err(error @ (EditError::Store(_) | EditError::Busy | EditError::Contended)) = result {
-                    tracing::warn!(error = %chain(&error), %address, "could not move a shared address; trying again");
+                    tracing::warn!(error = %chain(&error), address = %claim.address, "could not move a shared address; trying again");
                     sleep(RETRY_PAUSE).await;
                     let mut pending = self.pending.lock();
-                    pending.entry(project).or_default().push_front((interface, address));
+                    pending.entry(project).or_default().push_front(announcement);
                 }
             }
         }
@@ -201,14 +211,22 @@ impl SlowPath {
 
     /// Returns the guest's project and the edit that assigns `address` to the guest. Returns `None` if the
     /// guest already holds the address or may not claim it.
-    fn claim(&self, interface: u32, address: IpAddr) -> Option<(Arc<String>, ClaimAddress)> {
+    fn claim(&self, announcement: Announcement) -> Option<(Arc<String>, ClaimAddress)> {
+        let Announcement { interface, address, mac } = announcement;
         let directory = self.service_context.directory();
         let guest =
             directory.guest(interface).filter(|guest| guest.network.may_claim(&guest.record, address))?;
-        let (latest, holder) =
-            directory.visible_networks(guest).next()?.net.claims.get(&address).copied().unwrap_or_default();
+        let net = &directory.visible_networks(guest).next()?.net;
+        let (latest, holder) = net.claims.get(&address).copied().unwrap_or_default();
+        // An address that is merely the port's alone must stay there once a second port is allowed it.
+        let is_held = holder == guest.port && latest > 0;
+        let has_same_mac = net.network.ports.get(&guest.port)?.mac_for(address) == mac;
         let number = photon_records::unix_ms().max(latest + 1);
-        (holder != guest.port)
-            .then(|| (Arc::clone(&guest.project), ClaimAddress { port: guest.port, address, number }))
+        let claim = ClaimAddress { port: guest.port, address, number, mac };
+        (!is_held || !has_same_mac).then(|| (Arc::clone(&guest.project), claim))
     }
+}
+
+fn octets_at<const N: usize>(frame: &[u8], offset: usize) -> Option<[u8; N]> {
+    frame.get(offset..)?.first_chunk().copied()
 }

@@ -6,10 +6,10 @@ use ipnet::IpNet;
 use prismnet_proto::v1::NetworkSpec;
 
 use super::{
-    InvalidField, TEXT_BYTES_MAX, ensure_unchanged, in_range, notes::notes, quoted, updated_name,
+    InvalidField, TEXT_BYTES_MAX, ensure_unchanged, in_range, lan, notes::notes, quoted, updated_name,
     updated_text, validate_dns_name,
 };
-use crate::metadata::records::{Annotations, HostRecord, NetworkRecord, PhysicalRecord, Stamp};
+use crate::metadata::records::{Annotations, HostRecord, LanRecord, NetworkRecord, PhysicalRecord, Stamp};
 
 /// The lower bound is the IPv4 minimum (RFC 791).
 const MTU: RangeInclusive<u32> = 68..=9_000;
@@ -30,15 +30,17 @@ pub(crate) fn network(
         Some(current) => {
             let (name, vlan) = match &current.physical {
                 Some(physical) => (physical.name.as_str(), physical.vlan.unwrap_or(0)),
-                None => ("", 0),
+                None => ("", current.lan.as_ref().and_then(|lan| lan.vlan).unwrap_or(0)),
             };
             ensure_unchanged("physical_network", spec.physical_network.as_deref(), name)?;
             ensure_unchanged("vlan_id", spec.vlan_id, u32::from(vlan))?;
             current
         }
+        None if spec.lan_interfaces.is_some() => new_lan_network(spec)?,
         None => new_network(parse_physical(spec, is_operator)?),
     };
-    Ok(NetworkRecord {
+    let before = current.clone();
+    let record = NetworkRecord {
         name: updated_name(spec.name.as_deref(), current.name)?,
         description: updated_text("description", spec.description.as_deref(), current.description)?,
         is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
@@ -71,7 +73,8 @@ pub(crate) fn network(
         },
         notes: notes(spec.notes.as_ref(), current.notes)?,
         ..current
-    })
+    };
+    lan::network(spec, (&before, record), is_operator)
 }
 
 /// Returns a new network's MTU, lowered to what the nodes' links can carry.
@@ -80,6 +83,8 @@ pub(crate) fn fitting_mtu(network: &NetworkRecord, hosts: &[HostRecord]) -> u16 
         let links = host.links.as_ref()?;
         let tunnel = links.mtu.map(|mtu| mtu.saturating_sub(if host.address.is_ipv4() { 50 } else { 70 }));
         match &network.physical {
+            // Its guests' frames are never tunnelled.
+            None if network.lan.is_some() => None,
             // Traffic between its ports on different nodes also uses VXLAN.
             Some(physical) => {
                 let physical_mtu = links.physical_mtus.get(&physical.name).copied();
@@ -113,18 +118,37 @@ fn new_network(physical: Option<PhysicalRecord>) -> NetworkRecord {
         has_nat: false,
         has_hosts: false,
         allowed_projects: None,
+        lan: None,
         stamp: Stamp::default(),
         notes: Annotations::default(),
+    }
+}
+
+/// Returns a LAN network without its interfaces. The nodes have ports in it from the start, so that all of
+/// them guard themselves against its guests.
+fn new_lan_network(spec: &NetworkSpec) -> Result<NetworkRecord, InvalidField> {
+    if !spec.physical_network().is_empty() {
+        return Err(InvalidField::new(
+            "physical_network",
+            quoted(spec.physical_network()),
+            "nothing in a LAN network",
+        ));
+    }
+    let lan = Some(LanRecord { vlan: parse_vlan(spec)?, ..LanRecord::default() });
+    Ok(NetworkRecord { lan, has_hosts: true, mtu: DEFAULT_PHYSICAL_MTU, ..new_network(None) })
+}
+
+fn parse_vlan(spec: &NetworkSpec) -> Result<Option<u16>, InvalidField> {
+    match spec.vlan_id {
+        None | Some(0) => Ok(None),
+        Some(vlan) => Ok(Some(u16::try_from(in_range("vlan_id", vlan, VLAN)?).unwrap_or(u16::MAX))),
     }
 }
 
 /// Validates a new network's physical network and VLAN. Returns `None` for an overlay network.
 fn parse_physical(spec: &NetworkSpec, is_operator: bool) -> Result<Option<PhysicalRecord>, InvalidField> {
     let name = spec.physical_network.as_deref().unwrap_or_default();
-    let vlan = match spec.vlan_id {
-        None | Some(0) => None,
-        Some(vlan) => Some(u16::try_from(in_range("vlan_id", vlan, VLAN)?).unwrap_or(u16::MAX)),
-    };
+    let vlan = parse_vlan(spec)?;
     if name.is_empty() {
         return match vlan {
             Some(vlan) => Err(InvalidField::new("vlan_id", vlan, "nothing without physical_network")),

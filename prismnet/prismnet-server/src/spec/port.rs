@@ -10,7 +10,7 @@ use prismnet_proto::v1::{AllowedAddresses, FixedIpSpecs, PortSpec};
 use uuid::Uuid;
 
 use super::{
-    InvalidField, notes::notes, parse_address, parse_optional, parse_prefix, quoted, updated_name,
+    InvalidField, forwards, notes::notes, parse_address, parse_optional, parse_prefix, quoted, updated_name,
     updated_text, validate_dns_name, validate_len,
 };
 use crate::metadata::{
@@ -49,6 +49,10 @@ pub(crate) fn new_port(network: Uuid, mac: Mac, is_guarded: bool) -> PortRecord 
         binding: None,
         claims: BTreeMap::new(),
         alias: None,
+        claim_macs: BTreeMap::new(),
+        link_local: BTreeSet::new(),
+        is_dhcp_server: false,
+        forwards: Vec::new(),
         bandwidth_mbps: None,
         dns_name: String::new(),
         stamp: Stamp::default(),
@@ -82,6 +86,8 @@ pub(crate) fn port(spec: &PortSpec, current: PortRecord) -> Result<PortRecord, I
             Some(requested) => validate_dns_name("dns_name", requested, false)?,
             None => current.dns_name,
         },
+        is_dhcp_server: spec.dhcp_server.unwrap_or(current.is_dhcp_server),
+        forwards: spec.forwards.as_ref().map_or(Ok(current.forwards), forwards)?,
         notes: notes(spec.notes.as_ref(), current.notes)?,
         ..current
     })

@@ -69,6 +69,16 @@ pub(crate) fn subnet(spec: &SubnetSpec, current: Option<SubnetRecord>) -> Result
             None => current.ranges,
         },
         has_dhcp: spec.dhcp.unwrap_or(current.has_dhcp),
+        is_routed: match spec.routed {
+            Some(true) if current.cidr.addr().is_ipv4() => {
+                return Err(InvalidField::new(
+                    "routed",
+                    true,
+                    "false for an IPv4 subnet; use NAT or a router",
+                ));
+            }
+            requested => requested.unwrap_or(current.is_routed),
+        },
         dns_servers: match &spec.dns_servers {
             Some(requested) => parse_dns_servers(requested)?,
             None => current.dns_servers,
@@ -98,6 +108,7 @@ fn new_subnet(spec: &SubnetSpec) -> Result<SubnetRecord, InvalidField> {
         cidr,
         gateway,
         ranges: ipam::exclude(usable, gateway),
+        is_routed: false,
         has_dhcp: true,
         dns_servers: Vec::new(),
         routes: Vec::new(),

@@ -1,13 +1,13 @@
 //! Explains packets that the node access policy blocks. Mirrors `bpf/access.h`.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use ipnet::IpNet;
 use prismnet_fabric::{Hop, Verdict, Vni, reserved::NAT_NETWORK};
 use uuid::Uuid;
 
 use super::{Blocker, Probe, TenantView, Traffic, probe::is_placeholder};
-use crate::{access::Access, devices::VXLAN_PORT};
+use crate::{access::Access, devices::VXLAN_PORT, metadata::records::NetworkRecord};
 
 impl TenantView {
     /// Returns the reason why the policy blocks a probe that routing and security groups allow.
@@ -29,7 +29,9 @@ impl TenantView {
         to: IpAddr,
         traffic: Traffic,
     ) -> Option<Blocker> {
-        if exit != NAT_NETWORK && self.network(exit)?.1.physical.is_none() {
+        let is_overlay =
+            |(_, record): (_, &Arc<NetworkRecord>)| record.physical.is_none() && record.lan.is_none();
+        if self.network(exit).is_some_and(is_overlay) {
             return None;
         }
         let vxlan_port = self.vxlan_port.unwrap_or(VXLAN_PORT);

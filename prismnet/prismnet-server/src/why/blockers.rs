@@ -47,8 +47,12 @@ impl TenantView {
             let remedy = ["port", "update", &name, "--state", "on"];
             return Some(Blocker::new(format!("port {name} is disabled"), &remedy));
         }
+        let is_on_lan = self.desired.networks.get(&port.network).is_some_and(|network| network.lan.is_some());
+        let lacks_lease = is_on_lan && port.addresses.is_empty();
+        let no_lease =
+            || Blocker::new(format!("the guest at port {name} has no address from its LAN yet"), &[]);
         match &port.binding {
-            Some(binding) => self.node_blocker(id, &name, binding),
+            Some(binding) => self.node_blocker(id, &name, binding).or_else(|| lacks_lease.then(no_lease)),
             None if port.alias.is_some() => None,
             None => {
                 let remedy = ["plug", &name, "--namespace", "NAMESPACE"];

@@ -225,7 +225,11 @@ impl TenantView {
     /// Returns a blocker if an external network has no physical network and so cannot carry traffic to or
     /// from the outside.
     pub(super) fn missing_uplink_blocker(&self, network: Uuid) -> Option<Blocker> {
-        let record = self.desired.networks.get(&network).filter(|network| network.physical.is_none())?;
+        let record = self
+            .desired
+            .networks
+            .get(&network)
+            .filter(|network| network.physical.is_none() && network.lan.is_none())?;
         let name = name_or_id(&record.name, network);
         let reason =
             format!("external network {name} has no uplink, because it was created without --physical");

@@ -57,6 +57,10 @@ impl TenantView {
             }
         };
         let port = self.require_port(id)?;
+        if self.desired.networks.get(&port.network).is_some_and(|network| network.lan.is_some()) {
+            let accepted = "a port outside LAN networks; use photon net why and photon net flows there";
+            return Err(InvalidField::new("from", self.port_name(id), accepted).into());
+        }
         let targets = match to {
             QueryEndpoint::Port(id) => self.target_addresses(id)?,
             QueryEndpoint::Host => self.node_address(id).into_iter().collect(),

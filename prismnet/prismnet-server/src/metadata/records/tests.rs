@@ -31,6 +31,7 @@ fn network_and_routing_record_encodings_are_stable() {
     assert_encoding(
         &NetworkRecord {
             allowed_projects: None,
+            lan: None,
             has_hosts: false,
             has_nat: false,
             name: text("office"),
@@ -63,6 +64,7 @@ fn network_and_routing_record_encodings_are_stable() {
             dns_servers: vec!["192.0.2.53".parse().unwrap()],
             routes: vec![route.clone()],
             ipv6_mode: Some(Ipv6Mode::Slaac),
+            is_routed: false,
             stamp: stamp(),
             notes: notes.clone(),
         },
@@ -108,6 +110,10 @@ fn port_encoding_is_stable() {
     let port = |plug, pairs, dns_name: &str| PortRecord {
         bandwidth_mbps: None,
         alias: None,
+        claim_macs: BTreeMap::new(),
+        link_local: BTreeSet::new(),
+        is_dhcp_server: false,
+        forwards: Vec::new(),
         claims: [].into(),
         network: Uuid::nil(),
         name: "web".to_owned(),
