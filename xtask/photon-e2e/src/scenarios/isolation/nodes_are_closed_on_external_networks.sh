@@ -1,6 +1,6 @@
 #!/bin/bash
 # Nodes are closed through routers, floating IPs and IPv6 too, including one that joins later.
-export PRISMNET__NODE__PHYSICAL__LAN=eth0
+export PRISMNET__NODE__PHYSICAL__LAN=eth0 CARDS=filtering
 # shellcheck source=/dev/null
 . "$(dirname "$0")/nodes_common.sh"
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # An external network in a LAN that has other devices, while the cloud grows to two hosts and loses one.
+export CARDS=filtering
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/lan.sh"
 
@@ -64,6 +65,9 @@ guest six n2 default six 2001:db8:2::10
 ip address add 2001:db8:1::10/64 dev eth0 nodad
 at router ip route add 2001:db8:2::/64 via 2001:db8:1::10
 eventually pings six 2001:db8:1::1
+guest direct n2 default lan 192.168.1.205 --address 2001:db8:1::205
+at pc ip address add 2001:db8:1::20/64 dev eth0 nodad
+pings pc 2001:db8:1::205
 
 # The LAN learns of a move from a gratuitous ARP: the router's entry does not expire here.
 at router sh -c 'echo 3600000 > /proc/sys/net/ipv4/neigh/lan/base_reachable_time_ms && ip neighbour flush dev lan'

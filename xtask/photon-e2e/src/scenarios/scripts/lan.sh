@@ -8,14 +8,19 @@ unset http_proxy https_proxy HTTP_PROXY HTTPS_PROXY
 at() { nsenter "--net=/run/netns/$1" "${@:2}"; }
 namespace() { ip netns add "$1" && at "$1" ip link set lo up; }
 fails() { ! "$@"; }
-# cable NAMESPACE LAST_BYTE
+# cable NAMESPACE LAST_BYTE: with CARDS=filtering, the card drops multicast that nobody has joined, which a veth does not.
 cable() {
-    at router ip link add "to-$1" master lan up type veth peer name eth0 netns "$1"
+    if [[ ${CARDS:-} == filtering ]]; then
+        at router ip link add "to-$1" master lan up type veth peer name "$1" netns cards
+        at cards sh -ec "ip link set $1 addrgenmode none; ip link set $1 up; ip link add eth0 link $1 netns $1 type macvlan mode passthru"
+    else
+        at router ip link add "to-$1" master lan up type veth peer name eth0 netns "$1"
+    fi
     at "$1" sh -ec "ip link set eth0 up; ip address add 192.168.1.$2/24 dev eth0; ip route add default via 192.168.1.1"
 }
 
 ip netns attach n1 $$
-for name in router pc far; do namespace $name; done
+for name in router pc far ${CARDS:+cards}; do namespace $name; done
 at router sh -ec 'ip link add lan address 02:00:00:00:00:01 up type bridge mcast_snooping 0; ip address add 192.168.1.1/24 dev lan
     ip link add wan up type veth peer name eth0 netns far; ip address add 198.51.100.1/24 dev wan
     echo 1 > /proc/sys/net/ipv4/ip_forward'
