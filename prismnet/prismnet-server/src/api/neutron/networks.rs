@@ -46,6 +46,7 @@ fn parse_spec(mut fields: Fields) -> Result<NetworkSpec, Fault> {
         }
     }
     let spec = NetworkSpec {
+        lan_interfaces: None,
         allowed_projects: None,
         nat: None,
         name: fields.text("name")?,

@@ -37,6 +37,8 @@ pub(super) struct PortContext {
 /// Parses a port's attributes. The caller handles the network and the binding.
 fn parse_spec(mut fields: Fields) -> Result<PortSpec, Fault> {
     let spec = PortSpec {
+        dhcp_server: None,
+        forwards: None,
         bandwidth_mbps: None,
         name: fields.text("name")?,
         description: fields.text("description")?,

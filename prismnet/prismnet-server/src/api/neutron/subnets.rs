@@ -43,6 +43,7 @@ fn parse_spec(mut fields: Fields) -> Result<SubnetSpec, Fault> {
         ));
     }
     let spec = SubnetSpec {
+        routed: None,
         name: fields.text("name")?,
         description: fields.text("description")?,
         cidr,
