@@ -278,6 +278,9 @@ static __noinline bool translate(struct __sk_buff *ctx, struct packet *packet,
 			key->remote_port = delivery->nat_port;
 		else
 			key->local_port = delivery->nat_port;
+		/* The receiver's rules name its own port. */
+		if (is_destination && !is_icmp(packet))
+			packet->service = delivery->nat_port;
 	}
 	if (!rewrite_addresses(ctx, packet, &delivery->from, &delivery->to, packet->is_ipv6))
 		return false;

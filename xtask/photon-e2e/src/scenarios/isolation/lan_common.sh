@@ -16,6 +16,7 @@ type_guide() {
     sed -n "/^## $1\$/,/^## /p" "$(dirname "$0")/../../../../../docs/guides/prismnet-lan.md" |
         sed -n "/^\`\`\`sh\$/,/^\`\`\`\$/{/^\`\`\`/!p}" > typed.sh
     [[ -s typed.sh ]]
+    # shellcheck source=/dev/null
     . typed.sh < /dev/null
 }
 

@@ -20,7 +20,7 @@ cable() {
 }
 
 ip netns attach n1 $$
-for name in router pc far ${CARDS:+cards}; do namespace $name; done
+for name in router pc far ${CARDS:+cards}; do namespace "$name"; done
 at router sh -ec 'ip link add lan address 02:00:00:00:00:01 up type bridge mcast_snooping 0; ip address add 192.168.1.1/24 dev lan
     ip link add wan up type veth peer name eth0 netns far; ip address add 198.51.100.1/24 dev wan
     echo 1 > /proc/sys/net/ipv4/ip_forward'
