@@ -31,7 +31,7 @@ pub(crate) use self::metrics::Metrics;
 use self::records::{census, down, names};
 use crate::{
     commands::{command, frees_space},
-    gossip::{Gossip, now_ms},
+    gossip::{Gossip, node_id_for_name, now_ms},
     node::Node,
     status,
 };
@@ -177,6 +177,10 @@ impl FailureDetector {
         let addresses: BTreeMap<_, _> = addresses.collect();
         for step in session.confirmer.step(self.now(), &census(catalog), &down(catalog)) {
             match step {
+                // Gossip's members exclude this node, which may have been marked down before it became leader.
+                Step::Ask(probe) if probe.node == node_id_for_name(&self.gossip.name) => {
+                    session.confirmer.answered(self.now(), probe);
+                }
                 Step::Ask(probe) => {
                     // A node without an advertised address cannot be probed, and is never marked down on
                     // gossip alone.

@@ -1,10 +1,14 @@
-//! Gossip between a server and an agent: membership and key rotation.
+//! Gossip between a server and an agent: membership, verdicts and key rotation.
 
 use std::fs;
 
-use chainfire_proto::v1::{
-    AddKeyRequest, ListKeysRequest, MembersRequest, RemoveKeyRequest, State, UseKeyRequest,
-    gossip_client::GossipClient,
+use chainfire_client::registry::Verdict;
+use chainfire_proto::{
+    etcdserverpb::{PutRequest, RangeRequest, kv_client::KvClient},
+    v1::{
+        AddKeyRequest, ListKeysRequest, MembersRequest, RemoveKeyRequest, State, UseKeyRequest,
+        gossip_client::GossipClient,
+    },
 };
 use chainfire_server::{Agent, GossipConfig, agent::AgentConfig};
 use photon_runtime::{ClientTls, OpenTls, Process, Role, Token, auth::add_token, client::BearerToken};
@@ -105,6 +109,25 @@ async fn server_and_agent_discover_each_other_and_detect_leave() {
     pair.agent.stop().await.unwrap();
     wait_for_state(gossip_client(&pair.administrator, pair.server.config.server.listen), "web1", State::Left)
         .await;
+    pair.server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_clears_its_own_verdict() {
+    let cloud = Cloud::new();
+    let pair = Pair::start(&cloud).await;
+    let mut kv = KvClient::new(cloud.channel(&pair.server.config, &cloud.anonymous()));
+    let key = Verdict::key_of("db1");
+    // An old verdict would expire.
+    let verdict = Verdict { node: "db1".to_owned(), since_ms: u64::MAX, judge: "db2".to_owned() };
+    let value = serde_json::to_vec(&verdict).unwrap().into();
+    kv.put(PutRequest { key: key.clone().into(), value, ..PutRequest::default() }).await.unwrap();
+    wait_for("the verdict is cleared", async || {
+        let request = RangeRequest { key: key.clone().into(), ..RangeRequest::default() };
+        kv.clone().range(request).await.unwrap().into_inner().kvs.is_empty().then_some(())
+    })
+    .await;
+    pair.agent.stop().await.unwrap();
     pair.server.stop().await;
 }
 
