@@ -110,16 +110,12 @@ pub(crate) fn start(
     let host_task = host::publish(
         keys::host(&name),
         address,
-        node.clone(),
-        uplink_memory.clone(),
+        (node.clone(), uplink_memory.clone()),
         store.clone(),
         plans.clone(),
         takeover.clone(),
     );
-    let host_task = draining.clone().run_until_cancelled_owned(host_task);
-    context.tasks.spawn("host", async move {
-        host_task.await;
-    });
+    spawn_until_draining(context, "host", host_task);
     let key = keys::node_status(&name);
     let status_updates = reports.subscribe();
     let status_task = photon_records::report_status(
@@ -164,10 +160,7 @@ pub(crate) fn start(
         ),
     );
     let lease_task = leases::publish(worker.leases.subscribe(), editor.clone());
-    let lease_task = draining.clone().run_until_cancelled_owned(lease_task);
-    context.tasks.spawn("LAN addresses", async move {
-        lease_task.await;
-    });
+    spawn_until_draining(context, "LAN addresses", lease_task);
     let (tracer, trace_requests) = Tracer::new();
     let barrier = encryption::start(node, &config.data_dir, store, plans.clone(), context)?;
     let reconciler = run(worker, plans.clone(), trace_requests, barrier, takeover, draining);
@@ -180,6 +173,17 @@ pub(crate) fn start(
         reports: status_updates,
         plans,
     })
+}
+
+fn spawn_until_draining(
+    context: &Context,
+    name: &'static str,
+    task: impl Future<Output = ()> + Send + 'static,
+) {
+    let task = context.shutdown.draining().run_until_cancelled_owned(task);
+    context.tasks.spawn(name, async move {
+        task.await;
+    });
 }
 
 async fn run(

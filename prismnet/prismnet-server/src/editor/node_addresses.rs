@@ -19,7 +19,7 @@ use crate::{
 impl Transaction<'_, '_> {
     /// Lists the resources of one kind in all projects, except `id`.
     pub(super) async fn others<E: Entity>(&self, kind: Kind, id: Uuid) -> Result<Vec<Stored<E>>, EditError> {
-        let scan = Scan::under(&keys::kind_prefix(kind, None));
+        let scan = Scan::under(keys::kind_prefix(kind, None));
         let mut all =
             scan_all(self.records.store(), &scan, |record: &Record| Stored::<E>::read(record)).await?;
         all.retain(|other| other.id != id);

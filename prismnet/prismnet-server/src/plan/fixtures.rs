@@ -1,6 +1,9 @@
 //! Test fixtures: sample records and an in-memory cloud.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use metadata_store::{Entity, Version, encode};
 use photon_records::{DesiredState as _, Plan as _};

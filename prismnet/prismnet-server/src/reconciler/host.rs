@@ -20,8 +20,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) async fn publish(
     key: String,
     address: IpAddr,
-    config: NodeConfig,
-    uplink: UplinkMemory,
+    (config, uplink): (NodeConfig, UplinkMemory),
     store: ServiceStore,
     mut plans: watch::Receiver<Arc<Plan>>,
     takeover: Takeover,

@@ -243,10 +243,12 @@ impl Worker {
         let apply_result = kernel.apply(&parts).and(isolation_result);
         let lans = lans::lans(plan, &device_state);
         let has_new_lans = !kernel.has_lans(&lans);
-        let mut apply_result = apply_result.and(kernel.set_lans(lans));
-        if !is_settled {
-            apply_result = apply_result.and(kernel.set_forwards(&lans::forwards(&self.device_specs)));
-        }
+        let lans_result = kernel.set_lans(lans);
+        let forwards_result = match is_settled {
+            true => Ok(()),
+            false => kernel.set_forwards(&lans::forwards(&self.device_specs)),
+        };
+        let apply_result = apply_result.and(lans_result).and(forwards_result);
         if is_due {
             kernel.invalidate_pins();
             let pending = leases::pending(plan, &device_state, kernel);

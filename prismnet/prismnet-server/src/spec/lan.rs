@@ -66,7 +66,7 @@ pub(super) fn network(
         return Err(InvalidField::new("port_security_enabled", false, format!("true; {OPERATORS_ONLY}")));
     }
     // Naming projects is enough to admit them.
-    let is_shared = spec.shared.unwrap_or(record.is_shared || spec.allowed_projects.is_some());
+    let is_shared = spec.shared.unwrap_or_else(|| record.is_shared || spec.allowed_projects.is_some());
     Ok(NetworkRecord { lan: Some(lan), is_shared, ..record })
 }
 
