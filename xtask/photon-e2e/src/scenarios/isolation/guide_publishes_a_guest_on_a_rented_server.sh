@@ -26,7 +26,7 @@ prints 10000-10100 photon net forward list
 
 # A second guest, with a range whose ports differ.
 guest pbx n1 default public 10.9.0.50 --address 2001:db8:5::50
-refused 'port mail' photon net forward add pbx 10100/udp
+refused 'leads to "mail"' photon net forward add pbx 10100/udp
 refused 'listens on 22' photon net forward add pbx 20-23
 photon net forward add pbx 8080:80 20000-20010:5000/udp
 fails connects far 192.168.1.10:8080
