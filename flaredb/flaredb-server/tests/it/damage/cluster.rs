@@ -118,7 +118,10 @@ impl Cluster {
 
     /// Fails reads of the tables and log files whose paths contain `pattern`. No file changes.
     pub(super) fn fail_reads(&self, node: usize, pattern: &str) {
-        fs::write(self.read_fault(node), pattern).unwrap();
+        // The node must never see the file empty, because an empty pattern matches every path.
+        let staged = self.read_fault(node).with_extension("new");
+        fs::write(&staged, pattern).unwrap();
+        fs::rename(staged, self.read_fault(node)).unwrap();
     }
 
     pub(super) fn end_read_errors(&self, node: usize) {
