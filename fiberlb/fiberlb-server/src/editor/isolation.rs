@@ -69,7 +69,7 @@ impl Transaction<'_, '_> {
             InvalidField::new(
                 field,
                 address,
-                "an address that belongs neither to a node nor to another project",
+                "an address that belongs neither to a node, nor to a storage server, nor to another project",
             )
             .into()
         };

@@ -10,7 +10,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Flaredb    11 networks::routers_connect_networks_and_floating_ips_reach_guests "root ip ping" timed,
     Gate Flaredb    24 networks::forwarding_survives_kills_takeovers_and_outage "root ip bpftool" timed,
     Gate Flaredb    10 isolation::nodes_are_closed_to_guests "root ip jq nft iptables socat qemu-system-x86_64 qemu-img",
-    Gate Flaredb    20 isolation::guests_live_on_the_lan "root ip jq nft ping socat busybox dnsmasq /usr/lib/python3/dist-packages/zeroconf",
+    Gate Flaredb    20 isolation::guests_live_on_the_lan "root ip jq nft ping socat busybox dnsmasq /usr/lib/python3/dist-packages/zeroconf qemu-system-x86_64 qemu-img",
     Full Flaredb    70 isolation::guide_puts_an_instance_on_the_home_lan "root ip curl dig jq nft ping socat ssh dropbear dnsmasq qemu-system-x86_64 busybox qemu-img syslinux mcopy",
     Full Flaredb    25 isolation::guide_divides_a_vlan_trunk "root ip jq nft ping socat tcpdump busybox dnsmasq",
     Full Flaredb    40 isolation::guide_publishes_a_guest_on_a_rented_server "root ip curl jq nft ping socat dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
