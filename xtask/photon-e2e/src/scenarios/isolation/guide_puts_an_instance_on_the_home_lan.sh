@@ -1,5 +1,5 @@
 #!/bin/bash
-# An instance on the LAN is listed, reached and named by its lease. It moves to a node whose card is in a bridge, and back.
+# An instance on the LAN is listed, reached and named by its lease. It moves to a node with a bridge, and back.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/lan_common.sh"
 
