@@ -2,8 +2,12 @@
 
 use std::{
     collections::BTreeSet,
+    fs::File,
     io::{self, ErrorKind},
-    os::fd::OwnedFd,
+    os::{
+        fd::{AsRawFd as _, OwnedFd},
+        unix::fs::OpenOptionsExt as _,
+    },
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -83,10 +87,11 @@ impl Monitor {
         replica_sockets: ReplicaSockets,
         tasks: &mut JoinSet<()>,
     ) -> Result<Self, HypervisorError> {
-        let wire = connect_qmp(dir).await?;
+        let socket = open_socket_file(dir)?;
+        let wire = connect_qmp(&socket).await?;
         let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
         let events = EventChannels::default();
-        tasks.spawn(serve(Arc::clone(dir), wire, receiver, events.clone()));
+        tasks.spawn(serve(Arc::clone(dir), socket, wire, receiver, events.clone()));
         Ok(Self { commands, events, replica_sockets })
     }
 
@@ -212,13 +217,23 @@ impl EventChannels {
     }
 }
 
+/// Opens the file of the current QEMU's socket. Its path may lead to the guest's next QEMU later, whose only
+/// connection a reconnect must not take.
+fn open_socket_file(dir: &GuestDir) -> Result<File, HypervisorError> {
+    let flags = nix::fcntl::OFlag::O_PATH.bits();
+    match File::options().read(true).custom_flags(flags).open(dir.file(MONITOR)) {
+        Err(error) if is_peer_gone(&error) => Err(HypervisorError::Exited),
+        result => Ok(result?),
+    }
+}
+
 /// Connects to QEMU and completes the QMP handshake.
 ///
 /// Returns [`HypervisorError::Exited`] only if the socket has no peer, because callers react by killing the
 /// guest's remaining processes.
-async fn connect_qmp(dir: &GuestDir) -> Result<LineSocket, HypervisorError> {
+async fn connect_qmp(socket: &File) -> Result<LineSocket, HypervisorError> {
     let handshake = async {
-        let mut wire = LineSocket::new(connect_socket(dir).await?, LINE_BYTES_MAX);
+        let mut wire = LineSocket::new(connect_socket(socket).await?, LINE_BYTES_MAX);
         let _greeting = wire.read_line().await?;
         wire.send(&wire::encode_command(QmpCapabilities {})?, None).await?;
         while parse_event(&wire.read_line().await?).is_some() {}
@@ -234,9 +249,9 @@ async fn connect_qmp(dir: &GuestDir) -> Result<LineSocket, HypervisorError> {
 
 /// Connects, retrying while the listen backlog is full. It holds two connections, including abandoned ones,
 /// and QEMU accepts none while blocked on a slow disk.
-async fn connect_socket(dir: &GuestDir) -> io::Result<UnixStream> {
+async fn connect_socket(socket: &File) -> io::Result<UnixStream> {
     loop {
-        match dir.connect(MONITOR).await {
+        match UnixStream::connect(format!("/proc/self/fd/{}", socket.as_raw_fd())).await {
             Err(error) if error.kind() == ErrorKind::WouldBlock => sleep(RECONNECT_DELAY).await,
             result => return result,
         }
@@ -258,13 +273,14 @@ fn is_peer_gone(error: &io::Error) -> bool {
 /// Runs commands, reconnecting as needed, until all handles are dropped or QEMU exits.
 async fn serve(
     dir: Arc<GuestDir>,
+    socket: File,
     mut wire: LineSocket,
     mut commands: mpsc::Receiver<Request>,
     events: EventChannels,
 ) {
     while let Err(error) = run_commands(&mut wire, &mut commands, &events).await {
         wire = loop {
-            match connect_qmp(&dir).await {
+            match connect_qmp(&socket).await {
                 Ok(reconnected) => break reconnected,
                 Err(HypervisorError::Exited) => return,
                 Err(_busy) => sleep(RECONNECT_DELAY).await,

@@ -12,15 +12,27 @@ use crate::hypervisor::qemu_json;
 async fn unresponsive_qemu_is_not_treated_as_exited() {
     let temp_dir = TempDir::new().unwrap();
     let dir = GuestDir::create(temp_dir.path().join("guest")).unwrap();
-    assert!(matches!(connect_qmp(&dir).await, Err(HypervisorError::Exited)));
+    assert!(matches!(open_socket_file(&dir), Err(HypervisorError::Exited)));
     let socket = dir.listen(MONITOR).unwrap();
+    let file = open_socket_file(&dir).unwrap();
     // The same backlog as QEMU's.
     listen(&socket, Backlog::new(1).unwrap()).unwrap();
     for _ in 0..4 {
-        assert!(matches!(connect_qmp(&dir).await, Err(HypervisorError::MonitorTimeout(_))));
+        assert!(matches!(connect_qmp(&file).await, Err(HypervisorError::MonitorTimeout(_))));
     }
     drop(socket);
-    assert!(matches!(connect_qmp(&dir).await, Err(HypervisorError::Exited)));
+    assert!(matches!(connect_qmp(&file).await, Err(HypervisorError::Exited)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn reconnect_never_reaches_the_next_qemu() {
+    let temp_dir = TempDir::new().unwrap();
+    let dir = GuestDir::create(temp_dir.path().join("guest")).unwrap();
+    let first = dir.listen(MONITOR).unwrap();
+    let file = open_socket_file(&dir).unwrap();
+    drop(first);
+    let _next = dir.listen(MONITOR).unwrap();
+    assert!(matches!(connect_qmp(&file).await, Err(HypervisorError::Exited)));
 }
 
 #[tokio::test]
