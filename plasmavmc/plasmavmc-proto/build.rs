@@ -5,9 +5,19 @@ use std::{env, error::Error, fs, path::PathBuf};
 use prost::Message as _;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let files =
-        ["plasmavmc", "archives", "catalog", "clones", "copies", "failover", "guests", "imports", "usage"]
-            .map(|name| format!("photon/plasmavmc/v1/{name}.proto"));
+    let files = [
+        "plasmavmc",
+        "archives",
+        "catalog",
+        "clones",
+        "copies",
+        "failover",
+        "guests",
+        "imports",
+        "references",
+        "usage",
+    ]
+    .map(|name| format!("photon/plasmavmc/v1/{name}.proto"));
     let descriptors = protox::compile(files, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?).join("descriptors.bin");
     fs::write(out, descriptors.encode_to_vec())?;

@@ -10,6 +10,9 @@
 //! new [`Plan`] after each change. Each node publishes its progress with [`report_status`]. [`Machines`]
 //! collects the reports of all nodes, so that a caller can wait until its change has taken effect.
 //!
+//! Between services, a [`Holder`] names the owner or user of a resource, and [`Cleanups`] stores the work that a
+//! commit causes in another service.
+//!
 //! # Invariants
 //! - A change commits atomically, and only if the records that it compares are unchanged. Otherwise it is
 //!   recomputed.
@@ -24,12 +27,15 @@
 mod annotations;
 mod audit;
 mod backups;
+mod changed_projects;
 mod checkpoint;
+mod cleanups;
 mod clock;
 mod config;
 mod deprecated;
 mod desired_state;
 mod error;
+mod holder;
 mod informer;
 mod machine;
 mod machines;
@@ -46,11 +52,14 @@ pub mod validation;
 pub use annotations::Annotations;
 pub use audit::audit_name;
 pub use backups::{BackupHold, BackupHolds};
+pub use changed_projects::ChangedProjects;
 pub use checkpoint::store_guard;
+pub use cleanups::{Cleaner, CleanupTask, Cleanups, Pending, Scheduled};
 pub use clock::{is_due, unix_ms};
 pub use config::metadata_config_error;
 pub use desired_state::{DesiredState, Plan};
 pub use error::{CommitError, PageError, code};
+pub use holder::{HeldError, Holder};
 pub use informer::Informer;
 pub use machine::{Machine, report_status, report_status_as};
 pub use machines::{Machines, Progress, until_known};

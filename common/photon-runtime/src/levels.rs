@@ -1,7 +1,7 @@
 //! The numbers of the [feature levels](crate::feature_level).
 
 /// The feature level of this build. Raise it with each change that must wait for all nodes.
-pub const CURRENT: u32 = LAN_NETWORKS;
+pub const CURRENT: u32 = OWNERS;
 
 /// The level that adds the system project, name ownership, shared ports, closed nodes, project budgets and
 /// tunnel encryption.
@@ -34,3 +34,6 @@ pub const FAILOVER_CAPACITY: u32 = 9;
 /// The level that adds LAN networks, port forwarding from a node's address, and the closing of storage servers
 /// to guests.
 pub const LAN_NETWORKS: u32 = 10;
+
+/// The level that adds owners and users across services, and the records of sites.
+pub const OWNERS: u32 = 11;

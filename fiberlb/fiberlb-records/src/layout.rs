@@ -36,6 +36,8 @@ metadata_store::declare_records! {
     ADDRESSES = "addresses/", RollBack, Restore;
     /// `<address>`: the reserved alias of a load balancer in a subnet.
     ALIASES = "aliases/", RollBack, Restore;
+    /// `<project>/<id>`: a task that follows a commit. It is rolled back with the resource that caused it.
+    CLEANUPS = "cleanups/", RollBack, Restore;
     /// `<project>`: a project's ACME account keys.
     ACME_ACCOUNTS = "acme-accounts/", RollBack, Restore;
     /// The operator's ACME settings.

@@ -62,7 +62,7 @@ use crate::{
     certificates::CertificateInfo,
     editor::{ClaimOrder, EditError, Editor, OrderStep, RecordOrderStep, Stored},
     metadata::{
-        acme::AcmeRecord,
+        acme::{AcmeCaRecord, AcmeRecord},
         keys::{self, Kind},
         records::{CertificateRecord, ListenerRecord},
     },
@@ -165,6 +165,7 @@ impl OrderProcessor {
         let listener_cache = watch(&self.editor, keys::all(Kind::Listener, None));
         let mut certificates = self.certificates.versions();
         let mut listeners = listener_cache.versions();
+        let mut settings = self.settings.versions();
         let mut tasks = JoinSet::new();
         let mut in_flight = BTreeMap::<Uuid, AbortHandle>::new();
         let mut state = ScanState::default();
@@ -172,6 +173,7 @@ impl OrderProcessor {
         while !self.stopping.is_cancelled() && self.is_enabled() {
             certificates.mark_unchanged();
             listeners.mark_unchanged();
+            settings.mark_unchanged();
             in_flight.retain(|_, task| !task.is_finished());
             let now_unix_ms = unix_ms();
             let Schedule { due, next_unix_ms } =
@@ -193,6 +195,7 @@ impl OrderProcessor {
                 () = self.stopping.cancelled() => {}
                 _ = certificates.changed() => {}
                 _ = listeners.changed() => {}
+                _ = settings.changed() => {}
                 Some(result) = tasks.join_next() => {
                     if let Err(error) = result {
                         tracing::error!(%error, "an ACME order was aborted; its claim will expire");
@@ -222,10 +225,12 @@ impl OrderProcessor {
             responders.entry(listener.project).or_default().add(listener.id, &listener.record);
         }
         let mut renewal_times = BTreeMap::new();
+        let ca: Option<AcmeCaRecord> =
+            self.settings.snapshot().get(keys::ACME_CA).and_then(|ca| ca.decode().ok());
         // Records that only a newer release can decode are left to the processes that run it.
         let to_spec = |stored: &Record| {
             let Stored { project, id, version, record } = Stored::<AcmeCertificate>::read(stored).ok()?;
-            let acme = record.acme?;
+            let acme = record.acme?.for_ca(ca.as_ref());
             let chain = record.chain;
             let cached = state
                 .renewal_times

@@ -13,6 +13,7 @@ mod nodes;
 pub(crate) mod octavia;
 mod policies;
 mod pools;
+mod problems;
 mod projects;
 mod rollback;
 mod sharing;

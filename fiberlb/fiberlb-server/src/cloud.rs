@@ -1,6 +1,7 @@
 //! Clients for PrismNET, PlasmaVMC and FlashDNS. Proxied requests never wait for these services.
 
 pub(crate) mod membership;
+pub(crate) mod references;
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -10,6 +11,7 @@ use std::{
 
 use flashdns_proto::v1::{SetAcmeChallengeRequest, owned_names_client::OwnedNamesClient};
 use photon_addresses::{channel, dns::Publisher};
+use photon_records::Holder;
 use photon_runtime::{ConfigError, Context};
 use plasmavmc_proto::v1::{ResolvePortsRequest, ResolvePortsResponse, groups_client::GroupsClient};
 use prismnet_proto::{
@@ -24,9 +26,13 @@ use uuid::Uuid;
 
 use crate::{
     config::Config,
-    metadata::networks::{GuestRecord, VipRecord},
+    metadata::{
+        keys::Kind,
+        networks::{GuestRecord, VipRecord},
+    },
 };
 
+const SERVICE: &str = "fiberlb";
 /// The most members to resolve in one RPC.
 const RESOLVE_BATCH_SIZE: usize = 200;
 
@@ -47,12 +53,16 @@ impl Cloud {
             networks: open("networks_api", &config.networks_api)?,
             instances: open("instances_api", &config.instances_api)?,
             zones: open("dns_api", &config.dns_api)?,
-            dns: Publisher::new("fiberlb", config.dns_api.as_deref(), context)?,
+            dns: Publisher::new(SERVICE, config.dns_api.as_deref(), context)?,
         })
     }
 
     pub(crate) fn has_networks(&self) -> bool {
         self.networks.is_some()
+    }
+
+    pub(crate) fn ensure_networks(&self) -> Result<(), Status> {
+        self.hosts().map(drop)
     }
 
     fn hosts(&self) -> Result<HostsClient<Channel>, Status> {
@@ -96,7 +106,13 @@ impl Cloud {
     }
 
     /// Creates a load balancer's VIP in a subnet. Returns its alias address and its record.
-    pub(crate) async fn create_vip(&self, request: CreateVipRequest) -> Result<(IpAddr, VipRecord), Status> {
+    pub(crate) async fn create_vip(
+        &self,
+        request: CreateVipRequest,
+        name: &str,
+    ) -> Result<(IpAddr, VipRecord), Status> {
+        let holder = Holder::new(SERVICE, Kind::Balancer.display_name(), &request.load_balancer_id, name);
+        let request = holder.owning(true).request(request);
         let vip = into_message("PrismNET", self.hosts()?.create_vip(request).await)?;
         Ok((
             parse(&vip.alias)?,
@@ -121,7 +137,7 @@ impl Cloud {
             .clone()
             .ok_or_else(|| Status::failed_precondition("DNS-01 challenges need the setting dns_api"))?;
         let request = SetAcmeChallengeRequest {
-            owner: "fiberlb".to_owned(),
+            owner: SERVICE.to_owned(),
             domain: domain.trim_start_matches("*.").to_owned(),
             value: value.to_owned(),
             remove,

@@ -10,6 +10,7 @@ mod batches;
 mod budgets;
 mod certificate_refs;
 mod certificates;
+mod cleanups;
 mod dependencies;
 mod guests;
 mod host_names;
@@ -24,23 +25,25 @@ mod ports;
 mod projects;
 mod read;
 mod secrets;
+mod sites;
 mod transaction;
 mod trees;
 mod vips;
 
 use std::{
     net::{IpAddr, SocketAddr},
-    sync::{Arc, OnceLock},
+    sync::Arc,
 };
 
 use metadata_store::{StoreError, Version};
 use photon_projects::Projects;
 pub(crate) use photon_records::Stored;
-use photon_records::{CommitError, MetadataBudget, PageError, TransactionRunner};
+use photon_records::{Cleanups, CommitError, MetadataBudget, PageError, Scheduled, TransactionRunner};
 use photon_runtime::feature_level::FeatureGate;
+use tokio::sync::watch;
 use uuid::Uuid;
 
-use self::transaction::Transaction;
+use self::{transaction::Transaction, vips::PendingVip};
 pub(crate) use photon_projects::tenancy::Author;
 
 pub(crate) use self::{
@@ -67,8 +70,10 @@ use crate::{
     config::Ports,
     metadata::{
         ServiceStore,
+        cleanups::Cleanup,
         keys::{self, Kind},
     },
+    plan::Plan,
     quota::QuotaError,
     spec::InvalidField,
 };
@@ -202,15 +207,15 @@ struct Edit<'a, C> {
     project: &'a str,
     author: &'a Author,
     change: &'a C,
-    /// The load balancer whose PrismNET port is being created or deleted. Shared by all attempts.
-    vip: OnceLock<Uuid>,
+    /// The load balancer whose PrismNET port is being created. Shared by all attempts.
+    vip: PendingVip,
 }
 
 impl<C: Change> photon_records::Change for Edit<'_, C> {
-    type Made = C::Output;
+    type Made = (C::Output, Vec<Scheduled>);
     type Error = EditError;
 
-    async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<C::Output, EditError> {
+    async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<Self::Made, EditError> {
         let mut transaction =
             Transaction::new(self.editor, (self.project, self.author), &self.vip, records).await?;
         let output = self.change.decide(&mut transaction).await?;
@@ -224,8 +229,7 @@ impl<C: Change> photon_records::Change for Edit<'_, C> {
             may_grow,
         ))
         .await?;
-        transaction.finish()?;
-        Ok(output)
+        Ok((output, transaction.finish()?))
     }
 }
 
@@ -245,12 +249,20 @@ pub(crate) struct Editor {
     gate: FeatureGate,
     /// Opens when all nodes understand access rules, body limits and the choice of ACME challenges.
     pub(crate) applications_gate: FeatureGate,
+    /// Opens when all nodes understand sites, members' DNS names and the later settings of access rules.
+    owners_gate: FeatureGate,
     pub(crate) metadata: MetadataBudget,
+    cleanups: Cleanups<Cleanup>,
+    /// This process's plans, which spare reading the host names of the whole cloud.
+    plans: Option<watch::Receiver<Arc<Plan>>>,
 }
 
 impl Editor {
     pub(crate) fn new(store: ServiceStore, reserved_ports: Vec<Ports>) -> Self {
         Self {
+            cleanups: Cleanups::new(store.clone(), keys::CLEANUPS),
+            plans: None,
+            owners_gate: FeatureGate::open(),
             runner: TransactionRunner::new(store),
             reserved_ports: reserved_ports.into(),
             allows_duplicate_names: false,
@@ -293,6 +305,14 @@ impl Editor {
         Self { applications_gate, ..self }
     }
 
+    pub(crate) fn with_owners_gate(self, owners_gate: FeatureGate) -> Self {
+        Self { owners_gate, ..self }
+    }
+
+    pub(crate) fn with_plans(self, plans: Option<watch::Receiver<Arc<Plan>>>) -> Self {
+        Self { plans, ..self }
+    }
+
     /// Commits a change in a project. Returns its output and the version of the commit.
     pub(crate) async fn edit<C: Change>(
         &self,
@@ -300,14 +320,21 @@ impl Editor {
         author: &Author,
         change: &C,
     ) -> Result<(C::Output, Version), EditError> {
-        let edit = Edit { editor: self, project, author, change, vip: OnceLock::new() };
+        let edit = Edit { editor: self, project, author, change, vip: PendingVip::new() };
         let result = Box::pin(self.runner.edit(project, &edit)).await;
-        // A commit of unknown outcome may still take effect.
-        let is_indeterminate = matches!(result, Err(EditError::Commit(CommitError::Store(_))));
-        if let Some(balancer) = edit.vip.get().filter(|_| !is_indeterminate) {
-            Box::pin(self.release_vip(project, *balancer)).await;
+        if let Some((_, pending)) = edit.vip.into_inner() {
+            let failure = result.as_ref().err().map(|error| match error {
+                EditError::Service(code, _) => *code,
+                EditError::Commit(error) => error.code(),
+                _ => tonic::Code::InvalidArgument,
+            });
+            Box::pin(self.cleanups.end(self, pending, failure)).await;
         }
-        result
+        let ((output, scheduled), version) = result?;
+        if !scheduled.is_empty() {
+            Box::pin(self.cleanups.finish(self, project, &scheduled)).await;
+        }
+        Ok((output, version))
     }
 }
 

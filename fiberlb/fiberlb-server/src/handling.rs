@@ -26,7 +26,7 @@ pub(crate) use self::{
     head::HeadEdits,
     http_challenges::{CHALLENGE_PATH, HttpChallenges},
     identity::{ANONYMOUS, Identity},
-    local_response::LocalResponse,
+    local_response::{LocalResponse, with_listener_headers},
     policies::{Policies, PolicyDecision},
     rule::compile_regex,
     view::host_name,
@@ -63,6 +63,8 @@ pub(crate) struct Handling {
     normalizes_path: bool,
     replaces_forwarded: bool,
     trusted_proxies: Vec<Cidr>,
+    /// The listener that this one redirects to, if a trusted proxy may have ended TLS in its place.
+    pub(crate) https_listener: Option<Uuid>,
 }
 
 impl Handling {
@@ -91,6 +93,7 @@ impl Handling {
             access_rules: AccessRules::from_record(access_rules, record),
             body_bytes_max: record.body_bytes_max,
             challenges: None,
+            https_listener: None,
             policies: Policies::from_records(
                 policies,
                 &rewrite::merge_into_policies(record),

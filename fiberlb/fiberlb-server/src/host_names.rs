@@ -52,6 +52,8 @@ pub(crate) struct HostNames {
     by_name: Index,
     /// Uses by parent domain, which groups the names that one wildcard matches.
     by_parent: Index,
+    /// The number of names that each project uses.
+    counts: BTreeMap<String, u64>,
     /// The projects that use a name or have a grant.
     owners: BTreeSet<String>,
     /// The projects that have a grant or an explicit use.
@@ -71,8 +73,10 @@ impl HostNames {
             project: state.project_of(owner).to_owned(),
             is_explicit: false,
         };
-        for (&id, balancer) in state.balancers.iter().filter(|(_, balancer)| !balancer.dns_name.is_empty()) {
-            names.insert(&balancer.dns_name, name_use(Kind::Balancer, id, id));
+        for (&id, balancer) in &state.balancers {
+            for (name, _) in balancer.dns_names() {
+                names.insert(name, name_use(Kind::Balancer, id, id));
+            }
         }
         for (&id, certificate) in &state.certificates {
             for host in certificate.acme.iter().flat_map(|acme| &acme.hosts) {
@@ -110,6 +114,9 @@ impl HostNames {
         if name_use.project.is_empty() || (name.starts_with('*') && !is_qualified(&name)) {
             return;
         }
+        if !self.uses_of(&name).any(|other| other.project == name_use.project) {
+            *self.counts.entry(name_use.project.clone()).or_default() += 1;
+        }
         self.owners.insert(name_use.project.clone());
         if name_use.is_explicit {
             self.explicit_owners.insert(name_use.project.clone());
@@ -127,6 +134,15 @@ impl HostNames {
 
     pub(crate) fn count(&self) -> u64 {
         self.by_name.len() as u64
+    }
+
+    pub(crate) fn count_of(&self, project: &str) -> u64 {
+        self.counts.get(project).copied().unwrap_or_default()
+    }
+
+    /// The uses of exactly this normalized name.
+    pub(crate) fn uses_of(&self, name: &str) -> impl Iterator<Item = &NameUse> + use<'_> {
+        self.by_name.get(name).into_iter().flatten()
     }
 
     pub(crate) fn contains(&self, name: &str, name_use: &NameUse) -> bool {
@@ -177,6 +193,12 @@ impl HostNames {
 /// The name without its first label.
 pub(crate) fn parent(name: &str) -> &str {
     name.split_once('.').map_or("", |(_, parent)| parent)
+}
+
+/// Whether a name or wildcard, as in a certificate, covers a normalized host name.
+pub(crate) fn covers(pattern: &str, host: &str) -> bool {
+    pattern.eq_ignore_ascii_case(host)
+        || pattern.strip_prefix("*.").is_some_and(|domain| domain.eq_ignore_ascii_case(parent(host)))
 }
 
 /// Excludes addresses and names such as `localhost`, which many certificates contain.

@@ -6,12 +6,14 @@ pub(crate) mod access;
 pub(crate) mod acme;
 pub(crate) mod addresses;
 pub(crate) mod backends;
+pub(crate) mod cleanups;
 pub(crate) mod handling;
 pub(crate) mod keys;
 pub(crate) mod networks;
 mod protocols;
 pub(crate) mod records;
 pub(crate) mod sharing;
+pub(crate) mod sites;
 pub(crate) mod tls;
 
 use metadata_store::{LazyStore, Namespace};

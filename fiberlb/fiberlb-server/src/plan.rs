@@ -6,6 +6,7 @@
 //! health and load across plans.
 
 mod outdated;
+mod redirects;
 mod router;
 mod tenants;
 
@@ -257,6 +258,7 @@ impl Plan {
         let pools: BTreeMap<_, _> =
             pools.into_iter().chain(metrics_pools.iter().filter_map(build_pool)).collect();
         let challenges = HttpChallenges::collect(desired);
+        let https_listeners = redirects::https_listeners(desired);
         let build_listener = |(id, record): (&Uuid, &ListenerRecord)| {
             let balancer = desired.balancers.get(&record.balancer).filter(|balancer| balancer.is_enabled)?;
             let address = balancer.address.unwrap_or(IpAddr::V6(Ipv6Addr::UNSPECIFIED));
@@ -278,6 +280,7 @@ impl Plan {
                     &pools,
                 );
                 handling.challenges = challenges.get(id).cloned();
+                handling.https_listener = https_listeners.get(id).copied();
                 let base = listener_from_record(*id, record, &pools);
                 let next_listener = Listener { tls, handling, tenant: tenant(record.balancer), ..base };
                 (address, reuse_if_unchanged(previous, next_listener))

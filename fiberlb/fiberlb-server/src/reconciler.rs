@@ -1,6 +1,7 @@
 //! Reconciles members with their ports, groups and host names, and DNS records with their load balancers.
 //! Only the first live node by name does this.
 
+mod guests;
 mod isolation;
 
 use std::{
@@ -13,7 +14,7 @@ use std::{
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use metadata_store::Version;
-use photon_addresses::dns::Names;
+use photon_addresses::dns::ResourceNames;
 use photon_projects::Projects;
 use photon_runtime::{BoxError, Context, aligned_interval, errors::chain, next_tick};
 use tokio::{
@@ -23,9 +24,8 @@ use tokio::{
 use uuid::Uuid;
 
 use crate::{
-    cloud::membership,
     desired_state::{DesiredPool, DesiredState},
-    editor::{Author, Editor, SyncGuests, SyncHost},
+    editor::{Author, Editor, SyncHost},
     metadata::networks::HostRecord,
     nodes::NodeCache,
     plan::Plan,
@@ -53,16 +53,14 @@ impl Reconciler {
         self.start_isolation(context);
         let publisher = self.clone();
         let shutdown = context.tasks.shutdown();
-        self.editor.cloud.dns.spawn(context, move || publisher.clone().dns_names());
+        self.editor.cloud.dns.publish(context, move || publisher.clone().dns_names());
         let reconciler = self.clone();
         let hosts_shutdown = shutdown.clone();
         context.tasks.spawn("host name member sync", async move {
             hosts_shutdown.run_until_cancelled(reconciler.sync_hosts()).await;
         });
         context.tasks.spawn("network member sync", async move {
-            while self.editor.cloud.has_networks()
-                && shutdown.run_until_cancelled(self.sync_members()).await.is_some()
-            {}
+            shutdown.run_until_cancelled(self.sync_guests()).await;
         });
     }
 
@@ -84,15 +82,20 @@ impl Reconciler {
         is_current.then(|| (plan, live_nodes.values().filter_map(|node| node.public_address).collect()))
     }
 
-    async fn dns_names(self) -> Option<Names> {
+    async fn dns_names(self) -> Option<ResourceNames> {
         let (plan, mut nodes) = self.leader_state().await?;
-        let mut names = Names::new();
+        let mut names = ResourceNames::default();
         if nodes.is_empty() {
             nodes.push(Ipv4Addr::LOCALHOST.into());
         }
-        for balancer in plan.source.balancers.values().filter(|balancer| !balancer.dns_name.is_empty()) {
-            let addresses = balancer.client_address().map_or_else(|| nodes.clone(), |address| vec![address]);
-            names.entry(balancer.dns_name.clone()).or_default().extend(addresses);
+        for (id, balancer) in &plan.source.balancers {
+            for (name, is_restricted) in balancer.dns_names() {
+                let addresses =
+                    balancer.client_address().map_or_else(|| nodes.clone(), |address| vec![address]);
+                let label = if balancer.name.is_empty() { &id.to_string() } else { &balancer.name };
+                let project = is_restricted.then(|| plan.source.project_of(*id));
+                names.add(name, "load balancer", label, project, addresses);
+            }
         }
         Some(names)
     }
@@ -188,43 +191,10 @@ impl Reconciler {
             self.editor.edit(project, &self.author(), &SyncHost { pool: id, host, addresses }).await?;
         rejection.map_or(Ok(()), |rejection| Err(rejection.into()))
     }
-
-    async fn sync_members(&self) {
-        self.until_needed(follows_ports).await;
-        let started_at = Instant::now();
-        let author = self.author();
-        let (plan, _) = self.leader_state().await.unwrap_or_default();
-        for (id, pool) in &plan.source.pools {
-            let Some(record) = &pool.record else { continue };
-            let project = plan.source.project_of(record.balancer);
-            match membership::changes(&self.editor.cloud, project, &record.groups, &pool.members).await {
-                Ok(changes) if changes.is_empty() => {}
-                Ok(_changes) => {
-                    if let Err(error) = self.editor.edit(project, &author, &SyncGuests(*id)).await {
-                        tracing::warn!(pool = %id, error = %chain(&error), "could not update the members of a pool");
-                    }
-                }
-                Err(status) => {
-                    tracing::debug!(pool = %id, error = status.message(), "could not query PrismNET; leaving the members unchanged")
-                }
-            }
-        }
-        drop(plan);
-        pause(INTERVAL, started_at).await;
-    }
 }
 
 fn has_host_names(state: &DesiredState) -> bool {
     state.pools.values().filter_map(|pool| pool.record.as_ref()).any(|record| !record.hosts.is_empty())
-}
-
-/// Whether any pool follows an instance group or has a member that follows a port.
-fn follows_ports(state: &DesiredState) -> bool {
-    state.pools.values().any(|pool| {
-        let has_groups = pool.record.as_ref().is_some_and(|record| !record.groups.is_empty());
-        let mut guests = pool.members.values().filter_map(|member| member.guest);
-        has_groups || guests.any(|guest| guest.port.is_some())
-    })
 }
 
 /// Waits for the next tick of `interval`, or longer if the pass that began at `started_at` was slow.

@@ -19,7 +19,7 @@ use photon_registry::{ServiceInfo, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
     config::{check_address, check_writable_dir},
-    feature_level::{APPLICATIONS, PROJECT_ISOLATION},
+    feature_level::{APPLICATIONS, OWNERS, PROJECT_ISOLATION},
 };
 
 use crate::{
@@ -121,7 +121,10 @@ impl Service for FiberLb {
             .with_vault(vault)
             .with_cloud(cloud)
             .with_isolation(projects.clone(), context.feature_gate(PROJECT_ISOLATION))
-            .with_applications_gate(context.feature_gate(APPLICATIONS));
+            .with_applications_gate(context.feature_gate(APPLICATIONS))
+            .with_owners_gate(context.feature_gate(OWNERS))
+            .with_plans(data_plane.as_ref().map(|(_, traffic)| traffic.plans.clone()));
+        editor.start_cleanups(&context);
         if let Some((scoreboard, traffic)) = &data_plane {
             stats::spawn_exporter(scoreboard, &nodes, &context);
             Reconciler {

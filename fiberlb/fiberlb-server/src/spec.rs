@@ -123,7 +123,9 @@ pub(crate) fn balancer(
             }
             reject_on_update("listeners", &spec.listeners)?;
             reject_on_update("pools", &spec.pools)?;
-            reject_on_update("certificates", &spec.certificates)?;
+            if spec.site.is_none() {
+                reject_on_update("certificates", &spec.certificates)?;
+            }
             current
         }
         None => {
@@ -135,6 +137,8 @@ pub(crate) fn balancer(
                 address: requested.flatten(),
                 vip: None,
                 dns_name: String::new(),
+                is_dns_name_restricted: false,
+                site: None,
                 stamp: Stamp::default(),
                 notes: Annotations::default(),
             }

@@ -49,7 +49,7 @@ use crate::{
     desired_state::DesiredState,
     metadata::{
         records::{CertificateRecord, ListenerTlsRecord},
-        tls::{Authentication, CertificateHeader, HstsRecord, Purpose},
+        tls::{Authentication, CertificateHeader, ClientTlsRecord, HstsRecord, Purpose},
     },
 };
 
@@ -237,6 +237,16 @@ impl Certificates {
 }
 
 impl Tls {
+    /// Whether a connection with these settings is as good as one with `other` for a request to `host`.
+    pub(crate) fn can_serve(&self, other: &Self, host: &str) -> bool {
+        let host = photon_projects::domains::normalize(crate::handling::host_name(host));
+        let mut names =
+            self.default.iter().chain(&self.by_host).flat_map(|certificate| &certificate.dns_names);
+        // HSTS is a response header, and no property of the connection.
+        let settings = |tls: &Self| ClientTlsRecord { hsts: None, ..tls.source.tls.clone() };
+        settings(self) == settings(other) && names.any(|name| crate::host_names::covers(name, &host))
+    }
+
     /// Builds a listener's TLS configuration, or returns `previous` if nothing has changed.
     pub(crate) fn next(
         previous: Option<&Arc<Self>>,

@@ -31,6 +31,8 @@ metadata_store::declare_records! {
     DONE = "done/", RollBack, Restore;
     /// `<service>`: the names whose address records another service manages.
     OWNED = "owned/", RollBack, Restore;
+    /// `<zone id>/<name>`: the record sets at a name that a resource of another service owns.
+    NAME_OWNERS = "name-owners/", RollBack, Restore;
     /// `<id>`: rows to be deleted unless an import claims them first.
     TRASH = "trash/", RollBack, Restore;
 }
@@ -48,4 +50,9 @@ pub fn rows(root: Id) -> String {
 /// Key of a zone's restore marker. It is under the log's prefix, so that it is collected with the log.
 pub fn restored(zone: Id) -> String {
     format!("{LOG}{zone}/restored")
+}
+
+/// Prefix of the owners of a zone's names.
+pub fn name_owners(zone: Id) -> String {
+    format!("{NAME_OWNERS}{zone}/")
 }

@@ -6,6 +6,7 @@
 //! module is therefore hidden, which keeps it out of the released API.
 
 pub mod layout;
+pub mod owners;
 #[doc(hidden)]
 pub mod settings;
 pub mod zones;

@@ -9,10 +9,12 @@ mod dnssec_keys;
 mod host_names;
 mod imports;
 mod owned_names;
+mod owners;
 mod projects;
 mod record_sets;
 mod settings;
 mod status;
+mod subzones;
 mod tsig_keys;
 mod wire;
 mod zones;
@@ -24,7 +26,7 @@ use metadata_store::Version;
 use photon_projects::Projects;
 use photon_runtime::{
     Action, Principal, authorize_zone,
-    feature_level::{APPLICATIONS, FeatureGate, PROJECT_ISOLATION},
+    feature_level::{APPLICATIONS, FeatureGate, OWNERS, PROJECT_ISOLATION},
     principal,
 };
 use tokio::sync::{Notify, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
@@ -83,6 +85,8 @@ pub(crate) struct Api {
     gate: FeatureGate,
     /// Opens for maintained delegations, imported keys and what else earlier nodes would serve differently.
     pub(crate) applications_gate: FeatureGate,
+    /// Opens for refusing changes of owned records, and for names that members give to their resources.
+    owners_gate: FeatureGate,
 }
 
 impl Api {
@@ -118,6 +122,7 @@ impl Api {
             delegations: Delegations::default(),
             gate: gate(PROJECT_ISOLATION),
             applications_gate: gate(APPLICATIONS),
+            owners_gate: gate(OWNERS),
         }
     }
 

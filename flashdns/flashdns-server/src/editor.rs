@@ -11,6 +11,7 @@ mod assignment;
 mod delegations;
 mod hosts;
 mod names;
+mod owners;
 mod restore;
 mod settings;
 
@@ -26,7 +27,9 @@ use metadata_store::{Commit, Entity, IdempotencyId, MetadataStore as _, Scan, St
 use photon_projects::Projects;
 use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard};
 
-pub(crate) use self::{accounts::Effect, delegations::Permission, hosts::HOST_NAMES_MAX};
+pub(crate) use self::{
+    accounts::Effect, delegations::Permission, hosts::HOST_NAMES_MAX, owners::OwnedChange,
+};
 use crate::{
     metadata::{
         ServiceStore, decode, keys,
@@ -324,6 +327,7 @@ impl Editor {
                     keys::log(zone.id),
                     keys::answers(zone.id),
                     keys::delegations(zone.id),
+                    keys::name_owners(zone.id),
                 ],
                 not_before_unix_ms: now_ms,
                 doomed: false,

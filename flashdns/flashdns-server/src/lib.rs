@@ -41,6 +41,7 @@ mod import_filter;
 mod informer;
 mod listen;
 pub mod metadata;
+mod owners;
 mod page;
 pub mod plan;
 mod primary;

@@ -326,6 +326,15 @@ fn check_precondition(basis: &Basis, change: &SetChange) -> Result<(), Refused> 
     }
 }
 
+impl Basis {
+    /// The sets at a name, which is in wire form.
+    pub(crate) fn sets_at(&self, owner: &[u8]) -> Vec<&RecordSetRecord> {
+        let prefix = keys::owner(self.zone.root, owner);
+        let rows = self.rows.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
+        rows.map(|(_, row)| &row.set).collect()
+    }
+}
+
 pub(crate) fn row_key(basis: &Basis, change: &SetChange) -> String {
     keys::record_set(basis.zone.root, &change.owner, &change.set.rtype)
 }

@@ -11,7 +11,7 @@ mod stop;
 
 use std::{io, net::SocketAddr, os::fd::AsFd, sync::Arc, thread, time::Duration};
 
-use flashdns_core::{Lookahead, Outcome, Transport, message::Message};
+use flashdns_core::{Lookahead, Outcome, Transport};
 use nix::{
     sched::{CpuSet, sched_getaffinity, sched_setaffinity},
     unistd::Pid,
@@ -162,9 +162,6 @@ impl Worker {
         lookahead.read(&snapshot.catalog, batch.queries(received));
         let mut queued = 0;
         let unanswered = batch.answer(received, |source, query, reply| {
-            if source.is_truncated {
-                return tally.record_outcome(ask_for_tcp(query, reply), reply);
-            }
             let client = snapshot.client(source.address.ip(), Transport::Udp { limit: self.payload_max });
             let outcome = lookahead.answer_client(&snapshot.catalog, source.index, query, &client, reply);
             queued +=
@@ -196,18 +193,6 @@ impl Worker {
             tracing::warn!(core, %error, "could not pin the UDP worker");
         }
     }
-}
-
-/// Answers the start of a datagram that did not fit, such as a large update. The reply is far shorter than
-/// the request, so it needs no rate limit.
-#[cold]
-fn ask_for_tcp(start: &[u8], reply: &mut [u8]) -> Outcome {
-    let Some(response) = Message::retry_over_tcp(start).map(|response| response.encode()) else {
-        return Outcome::Ignored;
-    };
-    let Some(reply) = reply.get_mut(..response.len()) else { return Outcome::Ignored };
-    reply.copy_from_slice(&response);
-    Outcome::Reply(response.len())
 }
 
 fn is_idle(error: &io::Error) -> bool {

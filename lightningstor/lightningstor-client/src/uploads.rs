@@ -118,6 +118,19 @@ impl S3 {
         self.send_with_retry(&upload.request_spec(Method::DELETE), "").await.map(drop)
     }
 
+    /// Lists the first 1,000 unfinished uploads of any client whose keys start with `prefix`.
+    pub async fn uploads(&self, bucket: &str, prefix: &str) -> Result<Vec<Upload>, S3Error> {
+        let query = vec![("prefix", prefix), ("uploads", "")];
+        let spec = RequestSpec { bucket, query, ..RequestSpec::default() };
+        let document = self.send_with_retry(&spec, "").await?.xml()?;
+        let uploads = document.children_named("Upload").map(|upload| Upload {
+            bucket: bucket.to_owned(),
+            key: upload.child_text("Key").to_owned(),
+            id: upload.child_text("UploadId").to_owned(),
+        });
+        Ok(uploads.filter(|upload| upload.key.starts_with(prefix)).collect())
+    }
+
     /// Aborts every unfinished upload of this client, including those of other tasks.
     pub async fn abort_all_uploads(&self) {
         let uploads = mem::take(&mut *self.active_uploads.lock());

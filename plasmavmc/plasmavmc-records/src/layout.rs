@@ -25,6 +25,8 @@ metadata_store::declare_records! {
     PUBLIC = "public/", RollBack, Restore;
     /// `<image>/<id>`: a volume or instance that uses an image.
     USES = "uses/", RollBack, Restore;
+    /// `<project>/<id>`: a task in PrismNET or object storage. It is rolled back with the resource that caused it.
+    CLEANUPS = "cleanups/", RollBack, Restore;
     /// `<project>/<digest>`: the instance created with an idempotency token.
     TOKENS = "tokens/", RollBack, Restore;
     /// `<id>`: a project's usage and quota.

@@ -408,6 +408,9 @@ pub struct GroupRecord {
     pub is_soft: bool,
     /// The node of each member instance.
     pub members: BTreeMap<Uuid, String>,
+    /// The resources of other services that follow the group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<photon_records::Holder>,
     pub stamp: Stamp,
 }
 

@@ -4,6 +4,7 @@
 mod archives;
 mod backups;
 mod catalog;
+mod cleanups;
 mod clones;
 mod concurrency;
 mod consoles;
@@ -14,7 +15,6 @@ mod failover;
 mod failure;
 mod groups;
 mod guests;
-mod image_gc;
 mod images;
 mod imports;
 mod instance_lists;
@@ -34,14 +34,14 @@ mod wire;
 
 use metadata_store::{Entity, Record, StoreError};
 use photon_projects::{Projects, tenancy};
-use photon_records::{Listed, audit_name};
+use photon_records::{ChangedProjects, Listed, audit_name};
 use photon_runtime::feature_level::FeatureGate;
 use tonic::Status;
 use uuid::Uuid;
 
 pub(crate) use self::{
-    concurrency::Concurrency, detached::DetachedTasks, ec2::InstanceLocation, image_gc::run_image_gc,
-    instance_lists::InstanceLists, peers::Peers,
+    concurrency::Concurrency, detached::DetachedTasks, ec2::InstanceLocation, instance_lists::InstanceLists,
+    peers::Peers,
 };
 use crate::{
     backups::Targets,
@@ -75,6 +75,8 @@ pub(crate) struct Api {
     pub(crate) concurrency: Concurrency,
     /// Open when every node enforces the backup quota.
     pub(crate) isolation: FeatureGate,
+    /// The projects whose groups or instances have changed.
+    pub(crate) changed_projects: ChangedProjects,
 }
 
 /// A resource's project and ID.

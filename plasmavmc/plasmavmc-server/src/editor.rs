@@ -40,9 +40,13 @@ mod transaction;
 mod volume_moves;
 mod volumes;
 
+use std::sync::Arc;
+
 use metadata_store::{StoreError, Version};
 pub(crate) use photon_records::Stored;
-use photon_records::{CommitError, MetadataBudget, PageError, TransactionRunner};
+use photon_records::{
+    Cleanups, CommitError, HeldError, MetadataBudget, PageError, Pending, TransactionRunner,
+};
 use photon_runtime::feature_level::FeatureGate;
 use plasmavmc_placement::Refusals;
 use uuid::Uuid;
@@ -54,7 +58,7 @@ pub(crate) use self::{
     attachments::{AttachVolume, DetachVolume, ReleaseVolume, SetVolumeNode},
     capacity::ReleaseCpus,
     catalog::UpdateCatalog,
-    groups::{CreateGroup, DeleteGroup},
+    groups::{CreateGroup, DeleteGroup, SetGroupUser},
     host_names::LaunchPlan,
     images::{CreateImage, DeleteImage},
     imports::ImportVolume,
@@ -86,6 +90,7 @@ use crate::{
     hosts::Hosts,
     metadata::{
         ServiceStore,
+        cleanups::Cleanup,
         keys::{self, Kind},
     },
     quota::QuotaError,
@@ -113,6 +118,8 @@ pub(crate) enum EditError {
     ClientTokenReused { token: String },
     #[error("the {} is in use by {by} {user}{}", kind.display_name(), in_use_hint(*kind, by))]
     InUse { kind: Kind, by: &'static str, user: String },
+    #[error(transparent)]
+    Held(#[from] HeldError),
     #[error("node {node} has {count} instance{}, which must be deleted first", if *count == 1 { "" } else { "s" })]
     NodeInUse { node: String, count: usize },
     #[error("the {} is being deleted", .0.display_name())]
@@ -234,11 +241,18 @@ pub(crate) struct Editor {
     metadata: MetadataBudget,
     features: FeatureGate,
     lifecycle_features: FeatureGate,
+    owners_gate: FeatureGate,
+    cleanups: Cleanups<Cleanup>,
+    /// The creation that this editor's change completes.
+    pending: Option<Arc<Pending<Cleanup>>>,
 }
 
 impl Editor {
     pub(crate) fn new(store: ServiceStore, hosts: Hosts) -> Self {
         Self {
+            cleanups: Cleanups::new(store.clone(), keys::CLEANUPS),
+            pending: None,
+            owners_gate: FeatureGate::open(),
             runner: TransactionRunner::new(store),
             hosts,
             reserved_names: host_names::ReservedNames::default(),
@@ -271,6 +285,25 @@ impl Editor {
     /// Returns the gate of feature level `FAILOVER_CAPACITY`.
     pub(crate) fn lifecycle_features(&self) -> &FeatureGate {
         &self.lifecycle_features
+    }
+
+    /// Makes the users of placement groups wait until `owners_gate` opens.
+    pub(crate) fn with_owners_gate(self, owners_gate: FeatureGate) -> Self {
+        Self { owners_gate, ..self }
+    }
+
+    /// Returns the gate of feature level `OWNERS`.
+    pub(crate) fn owners_gate(&self) -> &FeatureGate {
+        &self.owners_gate
+    }
+
+    pub(crate) fn cleanups(&self) -> &Cleanups<Cleanup> {
+        &self.cleanups
+    }
+
+    /// Returns an editor for the one change that completes a creation.
+    pub(crate) fn completing(&self, pending: Arc<Pending<Cleanup>>) -> Self {
+        Self { pending: Some(pending), ..self.clone() }
     }
 
     /// Returns the cache of all nodes.

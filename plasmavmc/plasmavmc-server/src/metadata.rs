@@ -3,6 +3,7 @@
 //! The rest of the crate reads and writes through [`ServiceStore`], independently of the backend.
 
 pub(crate) mod backends;
+pub(crate) mod cleanups;
 pub(crate) mod keys;
 pub(crate) mod leases;
 

@@ -1,13 +1,13 @@
 //! A PrismNET client that manages one port for each network interface of an instance.
 //!
-//! Ports are created before their instance and deleted after its guest has exited. Ports leaked by a crash in
-//! between are found by their device owner and device ID ([`orphans::OrphanPort`]).
+//! Ports are created before their instance and deleted after its guest has exited. Those of a creation that
+//! failed are found by their device ID ([`Networks::ports_of`]).
 
 mod bindings;
 pub(crate) mod device;
+mod holders;
 mod lan;
 mod lookup;
-mod orphans;
 mod ports;
 mod saved;
 
@@ -20,7 +20,7 @@ use prismnet_proto::v1::{
 };
 use tonic::{Code, Response, Status, transport::Channel};
 
-pub(crate) use self::{lan::FROM_LAN, orphans::OrphanPort, saved::SavedPort};
+pub(crate) use self::{lan::FROM_LAN, saved::SavedPort};
 use crate::config::NetworksConfig;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,12 +3,12 @@
 use std::{path::Path, sync::Arc};
 
 use photon_projects::Projects;
-use photon_records::metadata_config_error;
+use photon_records::{ChangedProjects, metadata_config_error};
 use photon_registry::{ServiceInfo, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
     config::{check_address, check_writable_dir},
-    feature_level::{FAILOVER_CAPACITY, INSTANCE_PROTECTION, PROJECT_ISOLATION},
+    feature_level::{FAILOVER_CAPACITY, INSTANCE_PROTECTION, OWNERS, PROJECT_ISOLATION},
 };
 use plasmavmc_proto::{
     FILE_DESCRIPTOR_SET,
@@ -16,18 +16,19 @@ use plasmavmc_proto::{
         backups_server::BackupsServer, catalog_server::CatalogServer, clones_server::ClonesServer,
         consoles_server::ConsolesServer, copies_server::CopiesServer,
         disk_archives_server::DiskArchivesServer, failover_server::FailoverServer,
-        groups_server::GroupsServer, guests_server::GuestsServer, images_server::ImagesServer,
-        imports_server::ImportsServer, instances_server::InstancesServer,
-        interfaces_server::InterfacesServer, key_pairs_server::KeyPairsServer,
-        machines_server::MachinesServer, operations_server::OperationsServer,
-        projects_server::ProjectsServer, replicas_server::ReplicasServer, snapshots_server::SnapshotsServer,
+        group_references_server::GroupReferencesServer, groups_server::GroupsServer,
+        guests_server::GuestsServer, images_server::ImagesServer, imports_server::ImportsServer,
+        instances_server::InstancesServer, interfaces_server::InterfacesServer,
+        key_pairs_server::KeyPairsServer, machines_server::MachinesServer,
+        operations_server::OperationsServer, projects_server::ProjectsServer,
+        replicas_server::ReplicasServer, snapshots_server::SnapshotsServer,
         templates_server::TemplatesServer, transfers_server::TransfersServer,
         usage_peers_server::UsagePeersServer, usage_server::UsageServer, volumes_server::VolumesServer,
     },
 };
 
 use crate::{
-    api::{self, Api, Concurrency, DetachedTasks, InstanceLists, InstanceLocation, Peers, ec2::Ec2},
+    api::{Api, Concurrency, DetachedTasks, InstanceLists, InstanceLocation, Peers, ec2::Ec2},
     backups::{Targets, report_servers},
     catalog::Downloads,
     config::{Config, Ec2Config},
@@ -146,17 +147,10 @@ pub(crate) async fn start(
     let editor = Editor::new(store.clone(), hosts.clone())
         .with_gate(isolation.clone())
         .with_features(context.feature_gate(INSTANCE_PROTECTION))
-        .with_lifecycle_features(context.feature_gate(FAILOVER_CAPACITY));
+        .with_lifecycle_features(context.feature_gate(FAILOVER_CAPACITY))
+        .with_owners_gate(context.feature_gate(OWNERS));
     let account = config.images.as_ref().map(|images| ImagesAccount::new(images, config.tls.ca.as_deref()));
     let images = Images::new(account.clone(), &config.data_dir)?;
-    if config.images.is_some() {
-        let cleanup = api::run_image_gc(images.clone(), store.clone());
-        let shutdown = context.tasks.shutdown();
-        context.tasks.spawn("image remains", async move {
-            // The task runs until shutdown.
-            let _stopped = shutdown.run_until_cancelled(cleanup).await;
-        });
-    }
     system_storage::start(config, account.clone(), context)?;
     let networks = Networks::new(&config.networks, context)?;
     let reconciler = match &config.node {
@@ -175,7 +169,7 @@ pub(crate) async fn start(
     let location = InstanceLocation::new(config);
     let backups = Targets::new(store.clone(), config, account);
     context.spawn_watcher("backup servers", report_servers(backups.clone(), networks.clone()));
-    Ok(Api {
+    let api = Api {
         editor,
         guests,
         lists: InstanceLists::default(),
@@ -190,7 +184,10 @@ pub(crate) async fn start(
         backups,
         concurrency: Concurrency::default(),
         isolation,
-    })
+        changed_projects: ChangedProjects::default(),
+    };
+    api.start_cleanups(context);
+    Ok(api)
 }
 
 /// Builds the gRPC server for the service's main port.
@@ -222,6 +219,7 @@ fn grpc_server(api: Api, message_bytes_max: usize) -> GrpcServer {
         .service(CatalogServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(ClonesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(FailoverServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .internal(GroupReferencesServer::from_arc(Arc::clone(&api)))
         .internal(UsagePeersServer::from_arc(Arc::clone(&api)))
         .internal(GuestsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .internal(DiskArchivesServer::from_arc(Arc::clone(&api)))

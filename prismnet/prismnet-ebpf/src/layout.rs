@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use nix::ifaddrs::getifaddrs;
+use nix::{ifaddrs::getifaddrs, net::if_::if_indextoname};
 use prismnet_fabric::{
     Direction, Family, Mac, Vni,
     rows::{Block, Endpoint, ListNumber, NextHop, Peer, Port, Remote, RuleNumber, Service, Site},
@@ -168,7 +168,11 @@ pub(crate) fn uplink(network: &Vni, site: &Site) -> Option<([u8; 4], [u8; 12])> 
         let link = entry.address.as_ref()?.as_link_addr()?;
         (u32::try_from(link.ifindex()) == Ok(interface)).then_some((&entry.interface_name, link.addr()?))
     });
-    let (name, mac) = link?;
+    let Some((name, mac)) = link else {
+        // The row of a deleted interface must still have its key, or it could not be removed.
+        let is_deleted = !if_indextoname(interface).is_ok_and(|name| !name.is_empty());
+        return is_deleted.then(|| (interface.to_ne_bytes(), concat_padded(&[&network.to_ne_bytes()])));
+    };
     let interface_entries = entries.iter().filter(|entry| entry.interface_name == *name);
     let mut addresses = interface_entries.filter_map(|entry| entry.address.as_ref());
     let has_ipv4 = addresses.any(|address| address.as_sockaddr_in().is_some());

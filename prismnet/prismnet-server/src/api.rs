@@ -18,6 +18,7 @@ mod nodes;
 mod peers;
 mod ports;
 mod projects;
+mod references;
 mod routers;
 mod shared_networks;
 mod subnets;
@@ -60,6 +61,8 @@ pub(crate) struct Api {
     pub(crate) lan_networks: photon_runtime::feature_level::FeatureGate,
     pub(crate) dns: photon_addresses::dns::Publisher,
     pub(crate) tunnels: std::sync::Arc<tunnels::Tunnels>,
+    /// The projects whose ports have changed.
+    pub(crate) changed_projects: photon_records::ChangedProjects,
 }
 
 /// A resource's project and ID.

@@ -14,6 +14,7 @@ mod external;
 mod external_gateway;
 mod floating_ips;
 mod groups;
+mod holders;
 mod hosts;
 mod interfaces;
 mod lans;
@@ -33,7 +34,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use metadata_store::{StoreError, Version};
 pub(crate) use photon_records::Stored;
-use photon_records::{CommitError, MetadataBudget, PageError, TransactionRunner};
+use photon_records::{CommitError, HeldError, MetadataBudget, PageError, TransactionRunner};
 use photon_runtime::feature_level::FeatureGate;
 use prismnet_fabric::Mac;
 use uuid::Uuid;
@@ -47,6 +48,7 @@ pub(crate) use self::{
     address_groups::{CreateAddressGroup, DeleteAddressGroup, UpdateAddressGroup},
     floating_ips::{CreateFloatingIp, DeleteFloatingIp, UpdateFloatingIp},
     groups::{CreateDefaultGroup, CreateGroup, DeleteGroup, UpdateGroup},
+    holders::{SetHolder, Standing},
     hosts::{AttachHosts, ClaimAddress, CreateVip, EnsureDefaultNetwork},
     interfaces::{ConnectSubnet, DisconnectSubnet},
     lans::SetLanAddresses,
@@ -83,6 +85,8 @@ pub(crate) enum EditError {
     Ambiguous { name: String },
     #[error("the {} is in use by {}{}", kind.display_name(), describe_user(by, user), in_use_hint(*kind, by))]
     InUse { kind: Kind, by: String, user: String },
+    #[error(transparent)]
+    Held(#[from] HeldError),
     #[error("expected_version: the current version is {found}, not {expected}")]
     VersionMismatch { expected: Version, found: Version },
     #[error(transparent)]
@@ -193,6 +197,9 @@ pub(crate) struct Editor {
     pub(crate) metadata: MetadataBudget,
     /// See [`Self::as_neutron`].
     has_neutron_semantics: bool,
+    standing: Standing,
+    /// Open once all nodes know the holders of ports.
+    pub(crate) owners_gate: FeatureGate,
 }
 
 impl Editor {
@@ -200,12 +207,28 @@ impl Editor {
         let kinds =
             &["networks", "subnets", "ports", "groups", "rules", "address-groups", "routers", "floating-ips"];
         let metadata = MetadataBudget::new(keys::PREFIX, kinds);
-        Self { runner: TransactionRunner::new(store), address_cache, metadata, has_neutron_semantics: false }
+        Self {
+            runner: TransactionRunner::new(store),
+            address_cache,
+            metadata,
+            has_neutron_semantics: false,
+            standing: Standing::Unrelated,
+            owners_gate: FeatureGate::open(),
+        }
     }
 
     /// Makes the default budgets wait until `gate` opens.
     pub(crate) fn with_gate(self, gate: FeatureGate) -> Self {
         Self { metadata: self.metadata.with_gate(gate), ..self }
+    }
+
+    pub(crate) fn with_owners_gate(self, owners_gate: FeatureGate) -> Self {
+        Self { owners_gate, ..self }
+    }
+
+    /// Returns an editor whose changes of ports have this standing.
+    pub(crate) fn acting(&self, standing: Standing) -> Self {
+        Self { standing, ..self.clone() }
     }
 
     /// Returns an editor with Neutron's semantics, which allow duplicate names.

@@ -139,12 +139,14 @@ impl Plan {
     }
 
     /// The floating IPs that have names in FlashDNS.
-    pub(crate) fn dns_names(&self) -> photon_addresses::dns::Names {
-        let mut names = photon_addresses::dns::Names::new();
+    pub(crate) fn dns_names(&self) -> photon_addresses::dns::ResourceNames {
+        let mut names = photon_addresses::dns::ResourceNames::default();
         for floating_ip in
             self.topologies.floating_ips.values().filter(|floating_ip| !floating_ip.dns_name.is_empty())
         {
-            names.entry(floating_ip.dns_name.clone()).or_default().insert(floating_ip.address);
+            let address = floating_ip.address;
+            let project = floating_ip.dns_project.as_deref();
+            names.add(&floating_ip.dns_name, "floating IP", &address.to_string(), project, [address]);
         }
         names
     }

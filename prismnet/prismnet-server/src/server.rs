@@ -17,9 +17,9 @@ use prismnet_proto::{
         address_groups_server::AddressGroupsServer, backup_servers_server::BackupServersServer,
         explanations_server::ExplanationsServer, floating_ips_server::FloatingIpsServer,
         hosts_server::HostsServer, machines_server::MachinesServer, networks_server::NetworksServer,
-        node_access_server::NodeAccessServer, ports_server::PortsServer, projects_server::ProjectsServer,
-        routers_server::RoutersServer, security_groups_server::SecurityGroupsServer,
-        subnets_server::SubnetsServer,
+        node_access_server::NodeAccessServer, port_references_server::PortReferencesServer,
+        ports_server::PortsServer, projects_server::ProjectsServer, routers_server::RoutersServer,
+        security_groups_server::SecurityGroupsServer, subnets_server::SubnetsServer,
     },
 };
 
@@ -76,7 +76,9 @@ impl Service for PrismNet {
         let store = ServiceStore::declared(&prismnet_records::layout::LAYOUT);
         let verdicts = Verdicts::follow(&config.registry, Self::NAME, &context)?;
         let isolation = context.feature_gate(PROJECT_ISOLATION);
-        let editor = Editor::new(store.clone(), AddressCache::follow(&store)).with_gate(isolation.clone());
+        let editor = Editor::new(store.clone(), AddressCache::follow(&store))
+            .with_gate(isolation.clone())
+            .with_owners_gate(context.feature_gate(photon_runtime::feature_level::OWNERS));
         let dns = Publisher::new(Self::NAME, config.dns_api.as_deref(), &context)?;
         let node = config.node.as_ref();
         let diagnostics = node
@@ -110,14 +112,17 @@ impl Service for PrismNet {
             lan_networks: context.feature_gate(photon_runtime::feature_level::LAN_NETWORKS),
             dns,
             tunnels: Arc::default(),
+            changed_projects: photon_records::ChangedProjects::default(),
         };
+        context
+            .spawn_watcher("port changes", api.changed_projects.clone().run(store.clone(), &[keys::PORTS]));
         let activation = api.editor.clone().activate_budgets(api.isolation.clone());
         let shutdown = context.tasks.shutdown();
         context.tasks.spawn("budget activation", async move {
             shutdown.run_until_cancelled(Box::pin(activation)).await;
         });
         let dns_source = api.clone();
-        api.dns.spawn(&context, move || dns_source.clone().dns_names());
+        api.dns.publish(&context, move || dns_source.clone().dns_names());
         let projects = Arc::new(projects);
         let neutron = port.map(|port| (port, neutron(&api, Arc::clone(&projects), &context)));
         let encryption = crate::encryption::service(store, api.isolation.clone());
@@ -156,6 +161,7 @@ fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
         .service(HostsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(NodeAccessServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(BackupServersServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .internal(PortReferencesServer::from_arc(Arc::clone(&api)))
         .service(NetworksServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(SubnetsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(PortsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))

@@ -170,6 +170,7 @@ mod tests {
         let plug = PlugRecord::Tap { device: None, user: 0 };
         let record = PortRecord {
             bandwidth_mbps: None,
+            hold: None,
             alias: None,
             claim_macs: BTreeMap::new(),
             link_local: BTreeSet::new(),

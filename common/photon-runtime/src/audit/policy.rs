@@ -48,13 +48,15 @@ const READS: [(&str, &[&str]); 14] = [
     ("photon.prismnet.v1.Machines", &["AwaitVersion", "HearMachine"]),
 ];
 
-/// Methods that a restore or migration calls for each object or batch, after a call that is recorded; and
-/// `Alarm` and `CreateSession`, whose handlers tell changes from reads.
-const DENIALS_ONLY: [(&str, &[&str]); 4] = [
+/// Methods that a restore, a migration or another service calls for each object or batch, after a call that is
+/// recorded; and `Alarm` and `CreateSession`, whose handlers tell changes from reads.
+const DENIALS_ONLY: [(&str, &[&str]); 6] = [
     ("etcdserverpb.Maintenance", &["Alarm"]),
     ("photon.flaredb.v1.Moves", &["Import"]),
     ("photon.lightningstor.v1.Recovery", &["PreserveVersion", "RestoreVersion", "WriteData"]),
     ("photon.lightningstor.v1.Sessions", &["CreateSession"]),
+    ("photon.plasmavmc.v1.GroupReferences", &["SetGroupUser"]),
+    ("photon.prismnet.v1.PortReferences", &["SetPortHolders"]),
 ];
 
 impl Policy {

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::{
     certificates::CertificateInfo,
-    metadata::acme::{AcmeRecord, ClaimRecord, OrderRecord},
+    metadata::acme::{AcmeCaRecord, AcmeRecord, ClaimRecord, OrderRecord},
 };
 
 /// The lifetime of a claim on an order. Longer than the order timeout.
@@ -198,6 +198,19 @@ impl AcmeRecord {
         }
     }
 
+    /// Makes the order due now if another CA than the chosen one has issued the certificate. A staging CA replaces
+    /// no certificate early, because clients do not trust it. After a failure, the backoff applies.
+    pub(crate) fn for_ca(self, ca: Option<&AcmeCaRecord>) -> Self {
+        let is_from_other = |ca: &AcmeCaRecord| {
+            if self.issuer.is_empty() { ca.is_replacement } else { self.issuer != ca.directory }
+        };
+        let is_outdated = ca.is_some_and(|ca| is_from_other(ca) && !ca.directory.contains("staging"));
+        if is_outdated && !self.is_placeholder && self.failures == 0 {
+            return Self { due_unix_ms: self.barred_until_unix_ms, ..self };
+        }
+        self
+    }
+
     /// The due time or the claim's expiry, whichever is later.
     fn earliest_order_unix_ms(&self) -> u64 {
         self.due_unix_ms.max(self.claim.map_or(0, |claim| claim.until_unix_ms))
@@ -245,6 +258,7 @@ impl AcmeRecord {
             is_by_operator: self.is_by_operator,
             challenge: self.challenge,
             dns_alias: self.dns_alias,
+            issuer: self.order.as_ref().map(|order| order.directory.clone()).unwrap_or_default(),
             solved_by: self.order.and_then(|order| order.challenge),
             due_unix_ms: renewal_unix_ms,
             ..Self::default()
@@ -342,6 +356,18 @@ mod tests {
 
     fn ids(schedule: &Schedule) -> Vec<Uuid> {
         schedule.due.iter().map(|due| due.certificate).collect()
+    }
+
+    #[test]
+    fn certificate_of_another_ca_is_due_unless_the_new_one_is_for_staging() {
+        let due = |issuer: &str, directory: &str, is_replacement| {
+            let acme = AcmeRecord { issuer: issuer.to_owned(), due_unix_ms: 9, ..AcmeRecord::default() };
+            let ca =
+                AcmeCaRecord { directory: directory.to_owned(), is_replacement, ..AcmeCaRecord::default() };
+            acme.for_ca(Some(&ca)).due_unix_ms
+        };
+        assert_eq!([due("staging", "a", true), due("", "a", true)], [0, 0]);
+        assert_eq!([due("a", "a", true), due("", "a", false), due("a", "staging", true)], [9, 9, 9]);
     }
 
     #[test]

@@ -16,11 +16,16 @@ use crate::{
     metadata::{
         access::{AccessRuleRecord, LoginRecord},
         keys::Kind,
-        records::ListenerRecord,
+        records::{BalancerRecord, ListenerRecord},
     },
 };
 
-fn to_proto(listener: &ResourceRef, version: Version, record: AccessRuleRecord) -> AccessRule {
+fn to_proto(
+    listener: &ResourceRef,
+    version: Version,
+    record: AccessRuleRecord,
+    whole_site: bool,
+) -> AccessRule {
     let texts = |cidrs: &[Cidr]| cidrs.iter().map(ToString::to_string).collect();
     let rule = AccessRule {
         name: record.name,
@@ -29,6 +34,8 @@ fn to_proto(listener: &ResourceRef, version: Version, record: AccessRuleRecord) 
         hosts: record.hosts,
         paths: record.paths,
         except_paths: record.except_paths,
+        except_methods: record.except_methods,
+        whole_site,
         allowed_cidrs: texts(&record.allowed_cidrs),
         denied_cidrs: texts(&record.denied_cidrs),
         no_login_cidrs: texts(&record.no_login_cidrs),
@@ -58,13 +65,21 @@ impl Api {
         request: UpdateAccessRuleRequest,
         is_new: bool,
     ) -> Result<Response<AccessRule>, Status> {
-        let UpdateAccessRuleRequest { project, listener, name, spec, expected_version } = request;
+        let UpdateAccessRuleRequest { project, listener, name, spec, expected_version, whole_site } = request;
         let resource = self.find(caller, &project, Kind::Listener, &listener).await?;
         let spec = require_spec(spec)?;
         let expected = Version(expected_version);
-        let change = PutAccessRule { listener: resource.id, name: &name, spec: &spec, is_new, expected };
-        let (record, version) = self.editor.edit(&resource.project, &caller.author(), &change).await?;
-        Ok(Response::new(to_proto(&resource, version, record)))
+        let change = PutAccessRule {
+            listener: resource.id,
+            name: &name,
+            spec: &spec,
+            is_new,
+            is_for_site: whole_site,
+            expected,
+        };
+        let ((record, whole_site), version) =
+            self.editor.edit(&resource.project, &caller.author(), &change).await?;
+        Ok(Response::new(to_proto(&resource, version, record, whole_site)))
     }
 }
 
@@ -75,8 +90,9 @@ impl AccessRules for Api {
         request: Request<CreateAccessRuleRequest>,
     ) -> Result<Response<AccessRule>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let CreateAccessRuleRequest { project, listener, name, spec } = request.into_inner();
-        let request = UpdateAccessRuleRequest { project, listener, name, spec, expected_version: 0 };
+        let CreateAccessRuleRequest { project, listener, name, spec, whole_site } = request.into_inner();
+        let request =
+            UpdateAccessRuleRequest { project, listener, name, spec, expected_version: 0, whole_site };
         self.put_access_rule(&caller, request, true).await
     }
 
@@ -90,7 +106,14 @@ impl AccessRules for Api {
         let stored: Stored<ListenerRecord> =
             self.editor.object(Kind::Listener, &resource.project, resource.id).await?;
         let records = stored.record.handling.access_rules.into_iter();
-        let rules = records.map(|record| to_proto(&resource, stored.version, record)).collect();
+        let balancer: Stored<BalancerRecord> =
+            self.editor.object(Kind::Balancer, &resource.project, stored.record.balancer).await?;
+        let site_rules = balancer.record.site.unwrap_or_default().access_rules;
+        let describe = |record: AccessRuleRecord| {
+            let whole_site = site_rules.iter().any(|rule| rule.name == record.name);
+            to_proto(&resource, stored.version, record, whole_site)
+        };
+        let rules = records.map(describe).collect();
         Ok(Response::new(ListAccessRulesResponse { rules }))
     }
 
@@ -107,9 +130,15 @@ impl AccessRules for Api {
         request: Request<DeleteAccessRuleRequest>,
     ) -> Result<Response<DeleteAccessRuleResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let DeleteAccessRuleRequest { project, listener, name, expected_version } = request.into_inner();
+        let DeleteAccessRuleRequest { project, listener, name, expected_version, whole_site } =
+            request.into_inner();
         let ResourceRef { project, id } = self.find(&caller, &project, Kind::Listener, &listener).await?;
-        let change = DeleteAccessRule { listener: id, name: &name, expected: Version(expected_version) };
+        let change = DeleteAccessRule {
+            listener: id,
+            name: &name,
+            is_for_site: whole_site,
+            expected: Version(expected_version),
+        };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeleteAccessRuleResponse { version: version.0 }))
     }

@@ -24,7 +24,7 @@ pub(crate) struct AcmeApi {
 impl AcmeApi {
     fn to_proto(&self, stored: Option<AcmeCaRecord>) -> AcmeCa {
         match (stored, self.config.clone()) {
-            (Some(AcmeCaRecord { directory, contact, roots }), _) => {
+            (Some(AcmeCaRecord { directory, contact, roots, .. }), _) => {
                 let contact = contact.unwrap_or_default();
                 AcmeCa { enabled: true, directory, contact, roots, from_config_file: false }
             }
@@ -38,7 +38,12 @@ impl AcmeApi {
 
     async fn enable(&self, request: &EnableAcmeRequest) -> Result<AcmeCaRecord, EditError> {
         let (version, current) = self.editor.acme_ca().await?.unwrap_or_default();
-        let record = current.updated(request)?;
+        let configured = self.config.as_ref().map(|config| config.directory.clone());
+        let previous = (version != Version::ABSENT).then(|| current.directory.clone()).or(configured);
+        let was_replacement = current.is_replacement;
+        let mut record = current.updated(request)?;
+        record.is_replacement =
+            was_replacement || previous.is_some_and(|previous| previous != record.directory);
         self.editor.applications_gate.require("choosing an ACME CA through the API").await?;
         self.commit(Commit::put(keys::ACME_CA, encode(&record)?, version)).await?;
         Ok(record)

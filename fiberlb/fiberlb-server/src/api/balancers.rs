@@ -7,7 +7,9 @@ use fiberlb_proto::v1::{
     LoadBalancer, MachineProgress, Member, MemberStatus, PoolProtocol, PoolStatus, UpdateLoadBalancerRequest,
     load_balancers_server::LoadBalancers,
 };
-use metadata_store::Version;
+use futures::future::join_all;
+use metadata_store::{Entity, Scan, Version};
+use photon_records::scan_keys;
 use photon_runtime::Action;
 use prismnet_proto::v1::MemberQuery;
 use tonic::{Request, Response, Status};
@@ -17,7 +19,7 @@ use super::{Api, Caller, Listed, ResourceRef, certificates::ZeroizingSpec, requi
 use crate::{
     editor::{CreateBalancer, DeleteBalancer, EditError, Stored, UpdateBalancer},
     metadata::{
-        keys::Kind,
+        keys::{self, Kind},
         records::{BalancerRecord, ListenerRecord, NodeRecord, PoolRecord},
     },
     status::{NodeRecords, PoolTree, Tree},
@@ -61,15 +63,28 @@ impl Api {
     /// Reads a load balancer with its listeners, pools and members.
     pub(super) async fn tree(&self, project: &str, id: Uuid) -> Result<Tree, EditError> {
         let balancer = self.editor.object(Kind::Balancer, project, id).await?;
-        let listeners: Vec<Stored<ListenerRecord>> = self.editor.objects(Kind::Listener, project).await?;
-        let pools: Vec<Stored<PoolRecord>> = self.editor.objects(Kind::Pool, project).await?;
+        let listeners = self.children(project, id, Kind::Listener).await?;
         let mut tree = Tree { balancer, listeners, pools: Vec::new() };
-        tree.listeners.retain(|listener| listener.record.balancer == id);
-        for pool in pools.into_iter().filter(|pool| pool.record.balancer == id) {
+        for pool in self.children::<PoolRecord>(project, id, Kind::Pool).await? {
             let members = self.editor.members(project, pool.id).await?;
             tree.pools.push(PoolTree { pool, members });
         }
         Ok(tree)
+    }
+
+    /// Reads a load balancer's listeners or pools, ordered by ID.
+    async fn children<E: Entity>(
+        &self,
+        project: &str,
+        id: Uuid,
+        kind: Kind,
+    ) -> Result<Vec<Stored<E>>, EditError> {
+        let uses = scan_keys(self.editor.store(), Scan::under(keys::uses_by(id, kind))).await?;
+        let ids = uses.iter().filter_map(|key| keys::id_of(key));
+        let reads: Vec<_> = ids.map(|id| self.editor.object(kind, project, id)).collect();
+        let children = join_all(reads).await.into_iter();
+        // A child may have just been deleted.
+        children.filter(|child| !matches!(child, Err(EditError::NotFound { .. }))).collect()
     }
 }
 
@@ -153,7 +168,9 @@ impl LoadBalancers for Api {
             self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
         let spec = require_spec(spec)?;
         let change = UpdateBalancer { id, spec: &spec, expected: Version(expected_version) };
-        let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
+        let result = self.editor.edit(&project, &caller.author(), &change).await;
+        spec.certificates.into_iter().map(ZeroizingSpec).for_each(drop);
+        let (record, version) = result?;
         Ok(Response::new(self.balancer_to_proto(Stored { project, id, version, record })))
     }
 
@@ -182,8 +199,11 @@ impl LoadBalancers for Api {
         let tree = self.tree(&project, id).await?;
         let nodes = self.nodes.living().await.map_err(EditError::from)?;
         let mut pools: Vec<_> = tree.pools.iter().map(|branch| pool_status(&tree, branch, &nodes)).collect();
-        // The status must not depend on PrismNET.
-        drop(tokio::time::timeout(EXPLAIN_TIMEOUT, self.explain_blocked_members(&project, &mut pools)).await);
+        let mut problems = self.uncovered_names(&tree).await?;
+        // The status must not depend on other services.
+        let explain = self.explain_blocked_members(&project, &mut pools);
+        let inquiries = futures::future::join(explain, self.find_broken_references(&tree, &mut problems));
+        drop(tokio::time::timeout(EXPLAIN_TIMEOUT, inquiries).await);
         let progress = |(name, node): (&String, &NodeRecord)| MachineProgress {
             name: name.clone(),
             version: node.version.0,
@@ -191,6 +211,7 @@ impl LoadBalancers for Api {
         Ok(Response::new(GetLoadBalancerStatusResponse {
             listeners: listener_status(&tree, &nodes),
             pools,
+            problems,
             machines: nodes.iter().map(progress).collect(),
             load_balancer: Some(self.balancer_to_proto(tree.balancer)),
         }))

@@ -1,7 +1,7 @@
 //! gRPC handlers for certificates. Private keys are accepted but never returned.
 
 use fiberlb_proto::v1::{
-    Acme, AcmeChallenge, Certificate, CertificateSpec, CreateCertificateRequest, DeleteCertificateRequest,
+    Acme, Certificate, CertificateSpec, CreateCertificateRequest, DeleteCertificateRequest,
     DeleteCertificateResponse, GetCertificateRequest, ListCertificatesRequest, ListCertificatesResponse,
     UpdateCertificateRequest, certificates_server::Certificates,
 };
@@ -36,14 +36,9 @@ impl Drop for ZeroizingSpec {
 
 fn acme_to_proto(record: AcmeRecord) -> Acme {
     let is_overdue = record.order_status(unix_ms()) == OrderStatus::Neglected;
-    let challenge = match record.challenge {
-        None => AcmeChallenge::Unspecified,
-        Some(Challenge::TlsAlpn) => AcmeChallenge::TlsAlpn01,
-        Some(Challenge::Http) => AcmeChallenge::Http01,
-        Some(Challenge::Dns) => AcmeChallenge::Dns01,
-    };
     Acme {
-        challenge: challenge.into(),
+        challenge: Challenge::to_proto(record.challenge).into(),
+        directory: record.issuer,
         dns_alias: record.dns_alias,
         dns_names: record.hosts,
         placeholder: record.is_placeholder,

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::{Api, Caller, ResourceRef};
 use crate::{
-    editor::{CreatedBalancer, DeleteBalancer, DeleteCertificate, DeleteListener},
+    editor::{CreatedBalancer, DeleteBalancer, DeleteCertificate, DeleteListener, EditError},
     metadata::records::NodeRecord,
     status::NodeRecords,
 };
@@ -37,7 +37,11 @@ impl Api {
             self.delete_all(project, caller, &change).await?;
             for &id in &created.certificates {
                 let change = DeleteCertificate { id, expected: Version::ABSENT };
-                self.editor.edit(project, &caller.author(), &change).await?;
+                match self.editor.edit(project, &caller.author(), &change).await {
+                    // A site's certificate has gone with it.
+                    Ok(_) | Err(EditError::NotFound { .. }) => {}
+                    Err(error) => return Err(error.into()),
+                }
             }
             Ok(())
         };

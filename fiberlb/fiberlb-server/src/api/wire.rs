@@ -18,11 +18,21 @@ use crate::{
             Algorithm, BalancerRecord, CheckRecord, KernelPath, ListenerProtocol, ListenerRecord,
             MemberRecord, MonitorRecord, PoolProtocol, PoolRecord,
         },
+        sites::SiteRecord,
     },
     proxy_protocol::ProxyVersion,
     quota::QuotaUsage,
     status::Finding,
 };
+
+fn site(record: SiteRecord) -> v1::Site {
+    v1::Site {
+        host_names: record.host_names,
+        certificate_id: record.certificate.map(|id| id.to_string()).unwrap_or_default(),
+        dns_names: record.dns_names.into_iter().map(|entry| entry.name).collect(),
+        access_rules: record.access_rules.into_iter().map(|rule| rule.name).collect(),
+    }
+}
 
 pub(super) fn balancer(stored: Stored<BalancerRecord>, project_name: String) -> v1::LoadBalancer {
     let Stored { project, id, version, record } = stored;
@@ -37,6 +47,7 @@ pub(super) fn balancer(stored: Stored<BalancerRecord>, project_name: String) -> 
         vip_address,
         vip_subnet_id: record.vip.map(|vip| vip.subnet.to_string()).unwrap_or_default(),
         dns_name: record.dns_name,
+        site: record.site.map(site),
         version: version.0,
         created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
         updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),

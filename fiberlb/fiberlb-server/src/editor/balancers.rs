@@ -9,11 +9,14 @@ use uuid::Uuid;
 use super::{
     Change, EditError,
     transaction::{Frontend, Transaction},
+    vips,
 };
 use crate::{
     metadata::{
+        cleanups::Cleanup,
         keys::{self, Kind},
         records::{BalancerRecord, ListenerRecord, PoolRecord},
+        sites::DnsNameRecord,
     },
     spec::{self, InvalidField, quoted},
 };
@@ -46,21 +49,17 @@ impl Change for CreateBalancer<'_> {
             }
         };
         record.stamp = transaction.stamp();
-        record.dns_name =
-            transaction.cloud.dns.check(self.spec.dns_name(), transaction.privileges.is_operator).await?;
-        if !record.dns_name.is_empty() {
-            transaction.name_users.push((Kind::Balancer, id));
+        if !self.spec.dns_name().is_empty() {
+            transaction.set_dns_name(id, &mut record, self.spec.dns_name()).await?;
         }
         transaction.usage.allocate(Kind::Balancer, 1)?;
         transaction.rename(Kind::Balancer, id, "", &record.name).await?;
+        let certificates = transaction.add_certificates(self.spec).await?;
+        if let Some(spec) = &self.spec.site {
+            record.site = Box::pin(transaction.new_site(id, spec, &self.spec.listeners)).await?;
+        }
         transaction.records.create(keys::object(Kind::Balancer, transaction.project, id), &record)?;
         let mut listeners = Vec::new();
-        let mut certificates = Vec::new();
-        for (index, spec) in self.spec.certificates.iter().enumerate() {
-            let result = transaction.add_certificate(spec).await;
-            let (certificate, _) = result.map_err(|error| error.within("certificates", index))?;
-            certificates.push(certificate);
-        }
         let mut pools = BTreeMap::new();
         for (index, spec) in self.spec.pools.iter().enumerate() {
             let result = transaction.add_pool(id, spec).await;
@@ -76,7 +75,7 @@ impl Change for CreateBalancer<'_> {
             let frontend =
                 Frontend { balancer: id, address: record.address, pool: pool.map(|(pool, _)| pool) };
             let (listener, listener_record) =
-                transaction.add_listener(frontend, spec).await.map_err(within)?;
+                transaction.add_site_listener(frontend, spec, record.site.as_ref()).await.map_err(within)?;
             listeners.push(listener);
             let used_pools = listener_record.pools();
             for (name, (pool, pool_protocol)) in
@@ -91,6 +90,45 @@ impl Change for CreateBalancer<'_> {
         }
         transaction.ensure_no_new_loops(id).await?;
         Ok((id, CreatedBalancer { record, listeners, certificates }))
+    }
+}
+
+impl Transaction<'_, '_> {
+    async fn add_certificates(&mut self, spec: &LoadBalancerSpec) -> Result<Vec<Uuid>, EditError> {
+        let mut ids = Vec::new();
+        for (index, spec) in spec.certificates.iter().enumerate() {
+            let result = self.add_certificate(spec).await;
+            let (id, _) = result.map_err(|error| error.within("certificates", index))?;
+            ids.push(id);
+        }
+        Ok(ids)
+    }
+
+    async fn set_dns_name(
+        &mut self,
+        id: Uuid,
+        record: &mut BalancerRecord,
+        name: &str,
+    ) -> Result<(), EditError> {
+        let DnsNameRecord { name, is_restricted } = self.check_dns_name(id, name).await?;
+        record.dns_name = name;
+        record.is_dns_name_restricted = is_restricted;
+        Ok(())
+    }
+
+    /// Checks that the author may give a load balancer this name in FlashDNS. An empty name stays empty.
+    pub(super) async fn check_dns_name(
+        &mut self,
+        balancer: Uuid,
+        name: &str,
+    ) -> Result<DnsNameRecord, EditError> {
+        let is_restricted = !self.privileges.is_operator && !name.is_empty();
+        if is_restricted {
+            Box::pin(self.editor.owners_gate.require("a DNS name from a project's member")).await?;
+        }
+        let name = Box::pin(self.cloud.dns.check_for(name, is_restricted.then_some(self.project))).await?;
+        self.name_users.push((Kind::Balancer, balancer));
+        Ok(DnsNameRecord { name, is_restricted })
     }
 }
 
@@ -115,8 +153,15 @@ impl Change for UpdateBalancer<'_> {
         let record = spec::balancer(self.spec, Some(previous.clone()), transaction.privileges)?;
         let mut record = BalancerRecord { stamp: transaction.restamp(&previous.stamp), ..record };
         if let Some(name) = self.spec.dns_name.as_ref().filter(|name| **name != previous.dns_name) {
-            record.dns_name = transaction.cloud.dns.check(name, transaction.privileges.is_operator).await?;
-            transaction.name_users.push((Kind::Balancer, self.id));
+            transaction.set_dns_name(self.id, &mut record, name).await?;
+        }
+        if let Some(spec) = &self.spec.site {
+            transaction.add_certificates(self.spec).await?;
+            record.site =
+                Some(Box::pin(transaction.update_site(self.id, previous.site.as_ref(), spec)).await?);
+        }
+        if record.vip.is_some() && record.name != previous.name {
+            transaction.schedule("", Cleanup::VipHolder { balancer: self.id })?;
         }
         transaction.rename(Kind::Balancer, self.id, &previous.name, &record.name).await?;
         transaction.records.replace(
@@ -151,8 +196,11 @@ impl Change for DeleteBalancer {
             return Ok(false);
         }
         if let Some(alias) = record.vip.and(record.address) {
-            transaction.vip.get_or_init(|| self.id);
+            transaction.schedule(&vips::subject(&record), Cleanup::Vip { balancer: self.id })?;
             transaction.records.delete_unchecked(keys::alias(alias));
+        }
+        if let Some(certificate) = record.site.as_ref().and_then(|site| site.certificate) {
+            transaction.schedule("", Cleanup::SiteCertificate { certificate })?;
         }
         transaction.release_address(self.id, record.address).await?;
         transaction.usage.release(Kind::Balancer, 1);
@@ -173,6 +221,9 @@ impl DeleteBalancer {
     ) -> Result<bool, EditError> {
         let [listeners, pools] =
             transaction.dependents(Kind::Balancer, self.id, [Kind::Listener, Kind::Pool]).await?;
+        for pool in &pools {
+            transaction.ensure_used_only_by(*pool, &listeners).await?;
+        }
         // A missing child was deleted concurrently. Skip it: the commit will conflict and be retried.
         for id in listeners {
             if transaction.is_full() {
@@ -190,7 +241,6 @@ impl DeleteBalancer {
             let Some(pool): Option<(Version, PoolRecord)> = transaction.records.read(&key).await? else {
                 continue;
             };
-            transaction.dependents(Kind::Pool, id, [Kind::Listener]).await?;
             if !transaction.remove_members(id).await? || transaction.is_full() {
                 return Ok(false);
             }

@@ -62,6 +62,15 @@ impl Transaction<'_, '_> {
         Ok(())
     }
 
+    /// Fails if a listener other than `listeners` uses the pool, as another site's access rule may.
+    pub(super) async fn ensure_used_only_by(&self, pool: Uuid, listeners: &[Uuid]) -> Result<(), EditError> {
+        let [users] = self.dependents(Kind::Pool, pool, [Kind::Listener]).await?;
+        let Some(user) = users.into_iter().find(|user| !listeners.contains(user)) else { return Ok(()) };
+        let described = self.describe_dependent(pool, &keys::used_by(pool, Kind::Listener, user)).await;
+        let user = described.map_or_else(|| user.to_string(), |(_, user)| user);
+        Err(EditError::InUse { kind: Kind::Pool, by: Kind::Listener.display_name().to_owned(), user })
+    }
+
     /// Names the dependent in a dependency key, and the part of it that uses `id`.
     async fn describe_dependent(&self, id: Uuid, key: &str) -> Option<(Kind, String)> {
         let user = keys::id_of(key)?;

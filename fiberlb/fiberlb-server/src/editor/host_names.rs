@@ -1,13 +1,15 @@
 //! Refuses changes that use another project's host name.
 //!
 //! The check runs once, after a change is decided. Every checked change rewrites one shared record, so two
-//! projects cannot take a name concurrently.
+//! projects cannot take a name concurrently. A plan that includes that record's last change decides without reading
+//! all resources. It may still list deleted ones, so only the store can refuse a change.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use metadata_store::StoreError;
+use metadata_store::{StoreError, Version};
 use photon_projects::DomainGrants;
 use photon_records::UseRecord;
+use tokio::time::timeout;
 use tonic::{Code, Status};
 use uuid::Uuid;
 
@@ -21,7 +23,11 @@ use crate::{
         keys::{self, Kind},
         records::ListenerRecord,
     },
+    plan::Plan,
 };
+
+/// How long a change waits for the plan to catch up, before it reads the store instead.
+const PLAN_TIMEOUT: Duration = Duration::from_millis(250);
 
 fn collect(state: &DesiredState) -> HostNames {
     let subject_names =
@@ -127,6 +133,9 @@ impl Transaction<'_, '_> {
         let lock = self.records.read::<UseRecord>(keys::HOST_NAMES).await?;
         let version = lock.map(|(version, _)| version).unwrap_or_default();
         self.records.replace(keys::HOST_NAMES.to_owned(), version, &UseRecord::default())?;
+        if let Some(added) = self.names_added_to_plan(version).await? {
+            return self.editor.claim_hosts(self.project, added).await;
+        }
 
         let mut state = self.editor.name_users(Some(self.project)).await?;
         let before = collect(&state);
@@ -154,6 +163,58 @@ impl Transaction<'_, '_> {
         self.editor.claim_hosts(self.project, added.into_iter().collect()).await
     }
 
+    /// Returns the names that the change adds, if a plan of at least `version` shows that it may.
+    async fn names_added_to_plan(&mut self, version: Version) -> Result<Option<Vec<String>>, EditError> {
+        let Some(mut plans) = self.editor.plans.clone() else { return Ok(None) };
+        let current = plans.wait_for(|plan| plan.version >= version && plan.version > Version::ABSENT);
+        let plan = timeout(PLAN_TIMEOUT, current).await.ok().and_then(|plan| Some(Arc::clone(&*plan.ok()?)));
+        let Some(plan) = plan else { return Ok(None) };
+        let changed = self.changed_name_users().await?;
+        // An uploaded certificate gives its names to listeners that the change does not touch.
+        let is_upload =
+            changed.listeners.is_empty() && changed.certificates.values().any(|record| record.acme.is_none());
+        let is_private = changed.balancers.values().any(|balancer| balancer.vip.is_some());
+        if is_private
+            || is_upload
+            || plan.source.isolation.grants != self.editor.grants().await?
+            || ensure_unambiguous(&changed).is_err()
+            || is_served_already(&plan, &changed)
+        {
+            return Ok(None);
+        }
+        let names = &plan.host_names;
+        let mut added: BTreeSet<String> = self.orders.concat().into_iter().collect();
+        let after = collect(&changed);
+        let new_uses = after.uses().filter(|(name, name_use)| !names.contains(name, name_use));
+        added.extend(new_uses.map(|(name, _)| name.to_owned()));
+        let count = names.count_of(self.project) + added.len() as u64;
+        let is_allowed = added.iter().all(|name| names.conflict(self.project, name).is_none())
+            && self.check_name_budget(count).await.is_ok();
+        Ok(is_allowed.then(|| added.into_iter().collect()))
+    }
+
+    /// The resources whose names the change may alter, as they will be.
+    async fn changed_name_users(&self) -> Result<DesiredState, StoreError> {
+        let mut state = DesiredState::default();
+        for &(kind, id) in &self.name_users {
+            let key = keys::object(kind, self.project, id);
+            match kind {
+                Kind::Balancer => {
+                    state.balancers.extend(self.current(&key).await?.map(|record| (id, record)))
+                }
+                Kind::Listener => {
+                    state.listeners.extend(self.current(&key).await?.map(|record| (id, record)))
+                }
+                Kind::Certificate => {
+                    state.certificates.extend(self.current(&key).await?.map(|record| (id, Arc::new(record))));
+                }
+                Kind::Pool | Kind::Member => {}
+            }
+            state.projects.insert(id, self.project.to_owned());
+        }
+        Ok(state)
+    }
+
     fn apply_writes(&self, state: &mut DesiredState) -> Result<(), StoreError> {
         for &(kind, id) in &self.name_users {
             let key = keys::object(kind, self.project, id);
@@ -173,6 +234,17 @@ impl Transaction<'_, '_> {
         }
         Ok(())
     }
+}
+
+/// Whether a listener that the change leaves alone has a name and port of a changed one.
+fn is_served_already(plan: &Plan, changed: &DesiredState) -> bool {
+    changed.listeners.values().any(|listener| {
+        let uses = listener.handling.host_names.iter().flat_map(|name| plan.host_names.uses_of(name));
+        let others = uses.filter(|name_use| !changed.listeners.contains_key(&name_use.id));
+        others
+            .filter_map(|other| plan.source.listeners.get(&other.id))
+            .any(|other| other.port == listener.port)
+    })
 }
 
 /// Refuses two listeners of one project with the same name on the same address and port.

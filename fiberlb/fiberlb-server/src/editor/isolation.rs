@@ -57,11 +57,13 @@ impl Transaction<'_, '_> {
             None if self.is_node(address).await? => false,
             None if self.cloud.has_networks() => {
                 let query = MemberQuery { address: address.to_string(), ..MemberQuery::default() };
-                self.cloud
-                    .resolve(self.project, &[query])
-                    .await?
-                    .iter()
-                    .all(|resolution| resolution.error.is_empty())
+                let refusal =
+                    self.cloud.resolve(self.project, &[query]).await?.pop().unwrap_or_default().error;
+                if !refusal.is_empty() {
+                    let accepted = format!("an address that the project may reach, but {refusal}");
+                    return Err(InvalidField::new(field, address, accepted).into());
+                }
+                true
             }
             None => true,
         };
@@ -69,7 +71,7 @@ impl Transaction<'_, '_> {
             InvalidField::new(
                 field,
                 address,
-                "an address that belongs neither to a node, nor to a storage server, nor to another project",
+                "an address that belongs neither to a node nor to another project",
             )
             .into()
         };

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::{
     Change, EditError,
+    sites::ensure_no_bypass,
     transaction::{Frontend, Transaction},
 };
 use crate::{
@@ -39,7 +40,9 @@ impl Change for CreateListener<'_> {
             require_pool(transaction, self.balancer, "default_pool", pool, protocol).await?;
         }
         let frontend = Frontend { balancer: self.balancer, address: balancer.address, pool: self.pool };
-        transaction.add_listener(frontend, self.spec).await
+        let (id, record) = transaction.add_site_listener(frontend, self.spec, balancer.site.as_ref()).await?;
+        ensure_no_bypass(balancer.site.as_ref(), &record)?;
+        Ok((id, record))
     }
 }
 
@@ -64,6 +67,28 @@ pub(super) async fn require_pool(
 }
 
 impl Transaction<'_, '_> {
+    /// Replaces a listener that was read at `version`, and updates its name, port and references.
+    pub(super) async fn store_listener(
+        &mut self,
+        id: Uuid,
+        version: Version,
+        previous: &ListenerRecord,
+        record: &ListenerRecord,
+    ) -> Result<(), EditError> {
+        self.update_listener_certificate_refs(
+            id,
+            previous.certificates.as_ref(),
+            record.certificates.as_ref(),
+        )
+        .await?;
+        self.require_features(Some(previous), record).await?;
+        Box::pin(self.update_port(id, previous, record)).await?;
+        self.rename(Kind::Listener, id, &previous.name, &record.name).await?;
+        self.track_listener(id, Some(previous), record);
+        self.update_pool_refs(id, &previous.pools(), &record.pools())?;
+        Ok(self.records.replace(keys::object(Kind::Listener, self.project, id), version, record)?)
+    }
+
     /// Refuses to enable settings that an older node would ignore.
     pub(super) async fn require_features(
         &self,
@@ -106,24 +131,13 @@ impl Change for UpdateListener<'_> {
         let record = spec::listener(self.spec, Some(previous.clone()), transaction.privileges)?;
         let pool = if self.spec.default_pool.is_some() { self.pool } else { previous.pool };
         let certificates = transaction.resolve_listener_certificates(self.spec, &record).await?;
-        transaction
-            .update_listener_certificate_refs(self.id, previous.certificates.as_ref(), certificates.as_ref())
-            .await?;
         let record =
             ListenerRecord { pool, certificates, stamp: transaction.restamp(&previous.stamp), ..record };
         if let Some(pool) = pool.filter(|_| pool != previous.pool) {
             require_pool(transaction, previous.balancer, "default_pool", pool, previous.protocol).await?;
         }
-        transaction.require_features(Some(&previous), &record).await?;
-        transaction.track_listener(self.id, Some(&previous), &record);
-        Box::pin(transaction.update_port(self.id, &previous, &record)).await?;
-        transaction.update_pool_refs(self.id, &previous.pools(), &record.pools())?;
-        transaction.rename(Kind::Listener, self.id, &previous.name, &record.name).await?;
-        transaction.records.replace(
-            keys::object(Kind::Listener, transaction.project, self.id),
-            version,
-            &record,
-        )?;
+        Box::pin(transaction.follow_listener(self.id, &previous, &record)).await?;
+        transaction.store_listener(self.id, version, &previous, &record).await?;
         Ok(record)
     }
 }

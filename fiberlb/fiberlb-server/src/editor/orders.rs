@@ -44,7 +44,10 @@ impl Change for ClaimOrder {
         let Some((version, record)) = transaction.records.read::<CertificateRecord>(&key).await? else {
             return Ok(None);
         };
-        let try_claim = |acme: AcmeRecord| acme.claimed(self.claim, self.observed_due_unix_ms, unix_ms());
+        let ca = transaction.editor.acme_ca().await?.map(|(_, ca)| ca);
+        let try_claim = |acme: AcmeRecord| {
+            acme.for_ca(ca.as_ref()).claimed(self.claim, self.observed_due_unix_ms, unix_ms())
+        };
         let Some(acme) = record.acme.clone().and_then(try_claim) else { return Ok(None) };
         if self.can_serve_challenge || acme.uses_dns() {
             let record = CertificateRecord { acme: Some(acme), ..record };

@@ -140,7 +140,7 @@ fn insert_policy(
 }
 
 /// Limits the number of distinct pools, because a listener's pool references are deleted in one commit.
-fn ensure_pools_fit(pools: impl Iterator<Item = Uuid>) -> Result<(), InvalidField> {
+pub(super) fn ensure_pools_fit(pools: impl Iterator<Item = Uuid>) -> Result<(), InvalidField> {
     match pools.collect::<BTreeSet<_>>().len() {
         ..=POLICIES_MAX => Ok(()),
         count => Err(InvalidField::new(
@@ -229,19 +229,23 @@ impl Transaction<'_, '_> {
         field: &str,
         name_or_id: &str,
     ) -> Result<Uuid, EditError> {
-        let id = match name_or_id.parse() {
-            Ok(id) => id,
-            Err(_name) => match self.pools_named(name_or_id).await?[..] {
-                [] => return Err(EditError::NotFound { kind: Kind::Pool, named: name_or_id.to_owned() }),
-                [id] => id,
-                _ => return Err(EditError::Ambiguous { name: name_or_id.to_owned() }),
-            },
-        };
+        let id = self.resolve_pool(name_or_id).await?;
         let key = keys::object(Kind::Pool, self.project, id);
         if !self.records.writes(&key) && !self.records.has_version_check(&key) {
             require_pool(self, balancer, field, id, ListenerProtocol::Http).await?;
         }
         Ok(id)
+    }
+
+    pub(super) async fn resolve_pool(&self, name_or_id: &str) -> Result<Uuid, EditError> {
+        match name_or_id.parse() {
+            Ok(id) => Ok(id),
+            Err(_name) => match self.pools_named(name_or_id).await?[..] {
+                [] => Err(EditError::NotFound { kind: Kind::Pool, named: name_or_id.to_owned() }),
+                [id] => Ok(id),
+                _ => Err(EditError::Ambiguous { name: name_or_id.to_owned() }),
+            },
+        }
     }
 
     /// Stores a listener whose policies or access rules have changed.

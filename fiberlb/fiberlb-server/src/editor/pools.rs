@@ -71,6 +71,9 @@ impl Change for UpdatePool<'_> {
             transaction.ensure_pool_not_deleting(self.id, &record)?;
             transaction.sync_guests(self.id, &record.groups).await?;
         }
+        if record.groups != previous.groups || record.name != previous.name {
+            transaction.report_groups(self.id, previous.groups.iter().chain(&record.groups))?;
+        }
         transaction.change_hosts(self.spec, &mut record.hosts)?;
         Box::pin(transaction.update_hosts(self.id, &self.spec.update_hosts, &mut record.hosts)).await?;
         Box::pin(transaction.apply_hosts(self.id, &record, &previous.hosts)).await?;

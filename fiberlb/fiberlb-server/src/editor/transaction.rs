@@ -3,22 +3,22 @@
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
-    sync::OnceLock,
 };
 
 use fiberlb_proto::v1::{ListenerSpec, MemberSpec, PoolSpec};
 use metadata_store::{Entity, MetadataStore as _, StoreError, Version};
-use photon_records::CommitError;
+use photon_records::{CommitError, Scheduled};
 use uuid::Uuid;
 
 use super::{
     Author, EditError, Editor, certificates::SNI_CERTIFICATES_MAX, policies::POLICIES_MAX,
-    pools::with_monitor_id,
+    pools::with_monitor_id, vips::PendingVip,
 };
 use crate::{
     certificates::Vault,
     cloud::Cloud,
     metadata::{
+        access::AccessRuleRecord,
         keys::{self, Kind},
         records::{ListenerRecord, MemberRecord, PoolRecord, Stamp},
         sharing::BudgetsRecord,
@@ -51,7 +51,7 @@ pub(crate) struct Transaction<'a, 's> {
     pub(super) vault: &'a Vault,
     pub(super) is_acme_enabled: bool,
     pub(super) cloud: &'a Cloud,
-    pub(super) vip: &'a OnceLock<Uuid>,
+    pub(super) vip: &'a PendingVip,
     /// The nodes' own addresses, loaded when the first member is checked against them.
     pub(super) node_addresses: Option<BTreeSet<IpAddr>>,
     /// The members that this change adds, each with its pool and address.
@@ -62,6 +62,9 @@ pub(crate) struct Transaction<'a, 's> {
     pub(super) usage: QuotaUsage,
     /// The version and content of the usage record before the change.
     stored_usage: (Version, QuotaUsage),
+    /// Whether the commit must fail if a resource is added to or removed from the project meanwhile.
+    pub(super) guards_usage: bool,
+    pub(super) scheduled: Vec<Scheduled>,
 }
 
 /// A new listener's load balancer, address and default pool.
@@ -79,7 +82,7 @@ impl<'a, 's> Transaction<'a, 's> {
     pub(super) async fn new(
         editor: &'a Editor,
         (project, author): (&'a str, &'a Author),
-        vip: &'a OnceLock<Uuid>,
+        vip: &'a PendingVip,
         records: &'a mut photon_records::Transaction<'s>,
     ) -> Result<Self, StoreError> {
         let stored_usage: (Version, QuotaUsage) =
@@ -106,18 +109,22 @@ impl<'a, 's> Transaction<'a, 's> {
             attached_pools: Vec::new(),
             usage: stored_usage.1.clone(),
             stored_usage,
+            guards_usage: false,
+            scheduled: Vec::new(),
         })
     }
 
-    /// Stages the project's budgets and usage, if they changed.
-    pub(super) fn finish(self) -> Result<(), CommitError> {
+    /// Stages the project's budgets and usage, if they changed. Returns the tasks that follow the commit.
+    pub(super) fn finish(self) -> Result<Vec<Scheduled>, CommitError> {
         if let Some((version, budgets)) = self.staged_budgets {
             self.records.replace(keys::budgets(self.project), version, &budgets)?;
         }
-        if self.usage == self.stored_usage.1 {
-            return Ok(());
+        if self.usage != self.stored_usage.1 {
+            self.records.replace(keys::project(self.project), self.stored_usage.0, &self.usage)?;
+        } else if self.guards_usage {
+            self.records.require_unchanged(keys::project(self.project), self.stored_usage.0);
         }
-        self.records.replace(keys::project(self.project), self.stored_usage.0, &self.usage)
+        Ok(self.scheduled)
     }
 
     /// True if another resource might not fit in this commit, so a deletion must continue in the next one.
@@ -192,6 +199,7 @@ impl<'a, 's> Transaction<'a, 's> {
         &mut self,
         frontend: Frontend,
         spec: &ListenerSpec,
+        access_rules: Vec<AccessRuleRecord>,
     ) -> Result<(Uuid, ListenerRecord), EditError> {
         let Frontend { balancer, address, pool } = frontend;
         self.usage.ensure_not_deleting(Kind::Balancer, balancer)?;
@@ -203,6 +211,7 @@ impl<'a, 's> Transaction<'a, 's> {
         self.usage.allocate(Kind::Listener, 1)?;
         self.rename(Kind::Listener, id, "", &record.name).await?;
         record.handling.checks_owners = true;
+        record.handling.access_rules = access_rules;
         self.require_features(None, &record).await?;
         self.track_listener(id, None, &record);
         Box::pin(self.take_port(address, &record, id)).await?;
@@ -260,6 +269,7 @@ impl<'a, 's> Transaction<'a, 's> {
         Box::pin(self.apply_hosts(id, &record, &[])).await?;
         if !record.groups.is_empty() {
             Box::pin(self.sync_guests(id, &record.groups)).await?;
+            self.report_groups(id, &record.groups)?;
         }
         Ok((id, record))
     }
@@ -272,6 +282,7 @@ impl<'a, 's> Transaction<'a, 's> {
     ) -> Result<(), EditError> {
         self.usage.release(Kind::Pool, 1);
         self.usage.finish_deletion(id);
+        self.report_groups(id, &record.groups)?;
         self.rename(Kind::Pool, id, &record.name, "").await?;
         self.records.delete(keys::object(Kind::Pool, self.project, id), version);
         self.update_certificate_refs(

@@ -1,26 +1,31 @@
 //! Virtual IPs of load balancers in subnets. The PrismNET port is created before the load balancer and
-//! deleted after it.
+//! deleted after it. Stored tasks delete it after a crash in between.
 //!
-//! Both services keep aliases unique, so a load balancer never receives another one's traffic, even if a
-//! crash leaks a port.
+//! Both services keep aliases unique, so a load balancer never receives another one's traffic meanwhile.
 
 use fiberlb_proto::v1::{LoadBalancerSpec, Notes};
-use photon_records::UseRecord;
+use photon_records::{Pending, UseRecord};
 use prismnet_proto::v1::CreateVipRequest;
-use tonic::Code;
+use tokio::sync::OnceCell;
+use tonic::{Code, Status};
 use uuid::Uuid;
 
-use super::{AddressError, EditError, Editor, transaction::Transaction};
+use super::{AddressError, EditError, transaction::Transaction};
 use crate::{
     cloud::random_alias,
-    metadata::{
-        keys::{self, Kind},
-        records::BalancerRecord,
-    },
+    metadata::{cleanups::Cleanup, keys, records::BalancerRecord},
     spec::{self, InvalidField, quoted},
 };
 
 const ATTEMPTS_MAX: usize = 64;
+
+/// The ID of a load balancer whose port is being created, with the record that undoes that.
+pub(super) type PendingVip = OnceCell<(Uuid, Pending<Cleanup>)>;
+
+/// Identifies the tasks that a new load balancer of the same name must wait for.
+pub(super) fn subject(record: &BalancerRecord) -> String {
+    if record.name.is_empty() { String::new() } else { format!("load balancer {}", record.name) }
+}
 
 impl Transaction<'_, '_> {
     /// Returns the subnet that an Octavia client named in `field`. If PrismNET does not know it, it remains
@@ -51,7 +56,17 @@ impl Transaction<'_, '_> {
         let Some(subnet) = subnet else { return Ok(None) };
         // A project may choose any address in its subnet.
         let record = spec::balancer(spec, None, spec::Privileges { is_operator: true, ..self.privileges })?;
-        let id = *self.vip.get_or_init(Uuid::now_v7);
+        let editor = self.editor;
+        let project = self.project;
+        let subject = subject(&record);
+        let begin = || async {
+            let balancer = Uuid::now_v7();
+            let pending = editor.cleanups.begin(editor, project, &subject, Cleanup::Vip { balancer }).await?;
+            Ok::<_, Status>((balancer, pending))
+        };
+        self.cloud.ensure_networks()?;
+        let (id, pending) = Box::pin(self.vip.get_or_try_init(begin)).await?;
+        let id = *id;
         for _ in 0..ATTEMPTS_MAX {
             let alias = random_alias();
             if self.records.peek::<UseRecord>(&keys::alias(alias)).await?.is_some() {
@@ -64,7 +79,7 @@ impl Transaction<'_, '_> {
                 address: spec.vip_address().to_owned(),
                 alias: alias.to_string(),
             };
-            let (alias, vip) = match self.cloud.create_vip(request).await {
+            let (alias, vip) = match self.cloud.create_vip(request, &record.name).await {
                 Err(status) if status.code() == Code::Aborted => continue,
                 Err(status) if status.code() == Code::NotFound && spec.vip_subnet.is_empty() => {
                     return Ok(None);
@@ -72,21 +87,9 @@ impl Transaction<'_, '_> {
                 result => result?,
             };
             self.records.create(keys::alias(alias), &UseRecord::default())?;
+            pending.complete(self.records).await?;
             return Ok(Some((id, BalancerRecord { address: Some(alias), vip: Some(vip), ..record })));
         }
         Err(AddressError::NoFreeAlias.into())
-    }
-}
-
-impl Editor {
-    /// Deletes the port of a load balancer that was deleted or whose creation failed.
-    pub(super) async fn release_vip(&self, project: &str, balancer: Uuid) {
-        if let Err(EditError::NotFound { .. }) =
-            self.object::<BalancerRecord>(Kind::Balancer, project, balancer).await
-            && self.cloud.has_networks()
-            && let Err(status) = self.cloud.delete_vip(project, balancer).await
-        {
-            tracing::warn!(port = %balancer, error = status.message(), "could not delete a load balancer's port; remove it with photon net port delete");
-        }
     }
 }

@@ -25,7 +25,7 @@ use crate::{
     cidr::Cidr,
     metadata::{
         access::{AccessRuleRecord, LoginRecord},
-        handling::HandlingRecord,
+        handling::{HandlingRecord, RewriteRecord},
     },
 };
 
@@ -34,6 +34,8 @@ const CREDENTIAL_HEADERS: [&str; 2] = ["Authorization", "Cookie"];
 /// With these, frameworks replace the path or the host that the rules have checked.
 const PATH_OVERRIDE_HEADERS: [&str; 2] = ["X-Original-URL", "X-Rewrite-URL"];
 const HOST_OVERRIDE_HEADERS: [&str; 2] = ["X-Forwarded-Host", "Forwarded"];
+/// With these, frameworks replace the method.
+const METHOD_OVERRIDE_HEADERS: [&str; 3] = ["X-HTTP-Method", "X-HTTP-Method-Override", "X-Method-Override"];
 
 /// The compiled access rules of a listener.
 #[derive(Debug)]
@@ -108,19 +110,36 @@ impl AccessRules {
         self.reserved_headers.iter().any(|reserved| is_same_header(name, reserved))
     }
 
-    /// Returns the logins that the request must pass, or the response that refuses it.
-    pub(crate) fn check(&self, request: &Request<'_>, client: IpAddr) -> Result<Vec<Login>, LocalResponse> {
+    /// Returns the logins that the request must pass, or the response that refuses it. `rewrite` is that of the
+    /// request's route.
+    pub(crate) fn check(
+        &self,
+        request: &Request<'_>,
+        client: IpAddr,
+        rewrite: Option<&RewriteRecord>,
+    ) -> Result<Vec<Login>, LocalResponse> {
         let host = canonical_host(request.host);
         let target = normalize::normalized(request.target);
         let path = target.split('?').next().unwrap_or_default();
         let readings = LazyCell::new(|| paths::readings(path, &self.optional_prefix));
+        let stripped = rewrite.and_then(|rewrite| rewrite.strip(path));
+        let stripped = LazyCell::new(|| stripped.and_then(|path| Some((path, paths::readings(path, "")?))));
         let contains_client = |cidrs: &[Cidr]| cidrs.iter().any(|cidr| cidr.contains(client));
         let mut logins = Vec::new();
         for rule in self.rules.iter().filter(|rule| rule.covers_host(host_name(&host))) {
             let source = &rule.source;
+            if source.except_methods.iter().any(|method| method == request.method) {
+                continue;
+            }
             if reads_path(source) {
                 let readings = readings.as_ref().ok_or_else(LocalResponse::ambiguous_path)?;
-                if !rule.covers_path(path, readings) {
+                let covers_stripped = || {
+                    let covers = |(path, readings): &(&str, Vec<String>)| rule.covers_path(path, readings);
+                    !rule.prefixes.is_empty()
+                        && !rule.is_excepted(path)
+                        && stripped.as_ref().is_some_and(covers)
+                };
+                if !rule.covers_path(path, readings) && !covers_stripped() {
                     continue;
                 }
             }
@@ -147,6 +166,9 @@ fn reserved_headers(record: &HandlingRecord) -> Vec<String> {
     names.retain(|name| !CREDENTIAL_HEADERS.iter().any(|other| name.eq_ignore_ascii_case(other)));
     if rules.iter().any(reads_path) {
         names.extend(PATH_OVERRIDE_HEADERS.map(str::to_owned));
+    }
+    if rules.iter().any(|rule| !rule.except_methods.is_empty()) {
+        names.extend(METHOD_OVERRIDE_HEADERS.map(str::to_owned));
     }
     let reads_host = |rule: &AccessRuleRecord| !rule.hosts.is_empty() || rule.auth_pool().is_some();
     if !record.replaces_forwarded && rules.iter().any(reads_host) {
@@ -188,8 +210,11 @@ impl AccessRule {
 
     fn covers_path(&self, path: &str, readings: &[String]) -> bool {
         let is_protected = |reading: &String| self.prefixes.iter().any(|prefix| reading.starts_with(prefix));
-        let is_excepted = self.exceptions.iter().any(|exception| paths::is_within(path, exception));
-        !is_excepted && (self.prefixes.is_empty() || readings.iter().any(is_protected))
+        !self.is_excepted(path) && (self.prefixes.is_empty() || readings.iter().any(is_protected))
+    }
+
+    fn is_excepted(&self, path: &str) -> bool {
+        self.exceptions.iter().any(|exception| paths::is_within(path, exception))
     }
 }
 

@@ -35,6 +35,13 @@ impl Handling {
         self.trusted_proxies.iter().any(|cidr| cidr.contains(address))
     }
 
+    /// Whether a trusted proxy has received the request over HTTPS.
+    pub(crate) fn is_forwarded_https(&self, peer: IpAddr, request: &Request<'_>) -> bool {
+        let last_scheme = || values(request, "X-Forwarded-Proto").pop()?.rsplit(|byte| *byte == b',').next();
+        self.is_trusted(peer)
+            && last_scheme().is_some_and(|scheme| scheme.trim_ascii().eq_ignore_ascii_case(b"https"))
+    }
+
     /// The last hop that is not a trusted proxy. Earlier entries of `X-Forwarded-For` are that client's own
     /// claims.
     pub(crate) fn client(&self, peer: SocketAddr, request: &Request<'_>) -> SocketAddr {

@@ -2,6 +2,10 @@
 
 use std::borrow::Cow;
 
+use crate::metadata::handling::{HeaderRuleRecord, RewriteRecord};
+
+const HSTS: &str = "Strict-Transport-Security";
+
 /// A response that is sent to the client without contacting a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LocalResponse {
@@ -116,11 +120,51 @@ impl LocalResponse {
     }
 }
 
+/// Adds the HSTS line and the headers that `rewrite` sets to an encoded response that no member has sent. The
+/// response's own headers stay as they are.
+pub(crate) fn with_listener_headers(response: &[u8], hsts: &str, rewrite: Option<&RewriteRecord>) -> Vec<u8> {
+    let mut lines = response.split_inclusive(|byte| *byte == b'\n');
+    let status_line = lines.next().unwrap_or_default();
+    let own_names: Vec<&[u8]> = lines
+        .take_while(|line| *line != b"\r\n")
+        .filter_map(|line| line.split(|byte| *byte == b':').next())
+        .collect();
+    let rules = rewrite.into_iter().flat_map(|rewrite| &rewrite.response_headers);
+    let is_own = |name: &str| own_names.iter().any(|own| own.eq_ignore_ascii_case(name.as_bytes()));
+    let mut added = String::new();
+    let mut has_hsts = is_own(HSTS);
+    for HeaderRuleRecord { name, value } in rules.filter(|rule| !is_own(&rule.name)) {
+        has_hsts |= name.eq_ignore_ascii_case(HSTS);
+        added.extend(value.iter().flat_map(|value| [name, ": ", value, "\r\n"]));
+    }
+    if !has_hsts {
+        added.push_str(hsts);
+    }
+    [status_line, added.as_bytes(), &response[status_line.len()..]].concat()
+}
+
 #[cfg(test)]
 mod tests {
     use fiberlb_http::{Framing, RequestSummary, ResponseHead};
 
     use super::*;
+
+    #[test]
+    fn listener_headers_are_added_but_replace_nothing() {
+        let rule = |name: &str| HeaderRuleRecord { name: name.to_owned(), value: Some("x".to_owned()) };
+        let response_headers = vec![rule("location"), rule("Access-Control-Allow-Origin")];
+        let rewrite = RewriteRecord { response_headers, ..RewriteRecord::default() };
+        let response = LocalResponse::redirect(308, "/a").to_http1(false, true);
+
+        let response =
+            with_listener_headers(response.as_bytes(), "Strict-Transport-Security: y\r\n", Some(&rewrite));
+
+        assert_eq!(
+            String::from_utf8(response).unwrap(),
+            "HTTP/1.1 308 Permanent Redirect\r\nAccess-Control-Allow-Origin: x\r\nStrict-Transport-Security: y\r\n\
+             Location: /a\r\nContent-Length: 0\r\n\r\n"
+        );
+    }
 
     #[test]
     fn local_responses_are_well_formed() {

@@ -29,6 +29,8 @@ pub(crate) struct AccessRuleRecord {
     /// Path prefixes. Empty: all paths.
     pub(crate) paths: Vec<String>,
     pub(crate) except_paths: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) except_methods: Vec<String>,
     pub(crate) allowed_cidrs: Vec<Cidr>,
     pub(crate) denied_cidrs: Vec<Cidr>,
     pub(crate) no_login_cidrs: Vec<Cidr>,
@@ -55,6 +57,11 @@ impl fmt::Debug for PasswordHash {
 }
 
 impl AccessRuleRecord {
+    /// Whether the rules differ at most in their stamps.
+    pub(crate) fn is_same_as(&self, other: &Self) -> bool {
+        *self == Self { stamp: self.stamp.clone(), ..other.clone() }
+    }
+
     /// The pool of its auth servers.
     pub(crate) fn auth_pool(&self) -> Option<Uuid> {
         match &self.login {

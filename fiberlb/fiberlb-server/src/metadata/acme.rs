@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fiberlb_proto::v1::AcmeChallenge;
 use metadata_store::Entity;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -29,6 +30,9 @@ pub(crate) struct AcmeRecord {
     /// The domain that gets the DNS-01 records of all hosts. Empty: each host gets its own.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) dns_alias: String,
+    /// The directory URL of the CA that issued the current certificate. Empty if an earlier release ordered it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) issuer: String,
     /// The challenge type of the last successful order.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) solved_by: Option<Challenge>,
@@ -64,6 +68,15 @@ pub(crate) enum Challenge {
 }
 
 impl Challenge {
+    pub(crate) fn to_proto(challenge: Option<Self>) -> AcmeChallenge {
+        match challenge {
+            None => AcmeChallenge::Unspecified,
+            Some(Self::TlsAlpn) => AcmeChallenge::TlsAlpn01,
+            Some(Self::Http) => AcmeChallenge::Http01,
+            Some(Self::Dns) => AcmeChallenge::Dns01,
+        }
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::TlsAlpn => "TLS-ALPN-01",
@@ -131,6 +144,9 @@ pub(crate) struct AcmeCaRecord {
     pub(crate) contact: Option<String>,
     /// Root certificates in PEM. Empty: the system's trust store.
     pub(crate) roots: String,
+    /// Whether it has replaced another CA, which then issued the certificates whose issuer is unknown.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_replacement: bool,
 }
 
 impl Entity for AcmeCaRecord {

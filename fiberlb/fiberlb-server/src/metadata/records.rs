@@ -16,6 +16,7 @@ use super::{
     acme::AcmeRecord,
     handling::{HandlingRecord, PersistenceRecord, is_default},
     networks::{GroupRecord, GuestRecord, HostRecord, VipRecord},
+    sites::SiteRecord,
     tls::{ClientTlsRecord, MemberTlsRecord, Purpose},
 };
 use crate::{cidr::Cidr, proxy_protocol::ProxyVersion};
@@ -35,12 +36,25 @@ pub(crate) struct BalancerRecord {
     /// Its name in FlashDNS.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) dns_name: String,
+    /// A member gave `dns_name`, so it is published only in a zone of the project.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_dns_name_restricted: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) site: Option<SiteRecord>,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Annotations::is_empty")]
     pub(crate) notes: Annotations,
 }
 
 impl BalancerRecord {
+    /// The names that resolve to it in FlashDNS, each with whether it must be in a zone of the project.
+    pub(crate) fn dns_names(&self) -> impl Iterator<Item = (&str, bool)> {
+        let own =
+            Some((self.dns_name.as_str(), self.is_dns_name_restricted)).filter(|(name, _)| !name.is_empty());
+        let of_site = self.site.iter().flat_map(|site| &site.dns_names);
+        own.into_iter().chain(of_site.map(|entry| (entry.name.as_str(), entry.is_restricted)))
+    }
+
     /// The address that clients connect to.
     pub(crate) fn client_address(&self) -> Option<IpAddr> {
         self.vip.map(|vip| vip.address).or(self.address)
@@ -443,6 +457,8 @@ mod tests {
         );
         let balancer = BalancerRecord {
             dns_name: String::new(),
+            is_dns_name_restricted: false,
+            site: None,
             vip: None,
             name: "web".to_owned(),
             description: String::new(),

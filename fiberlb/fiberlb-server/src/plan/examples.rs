@@ -15,6 +15,8 @@ use crate::metadata::{
 pub(crate) fn balancer() -> BalancerRecord {
     BalancerRecord {
         dns_name: String::new(),
+        is_dns_name_restricted: false,
+        site: None,
         vip: None,
         name: "web".to_owned(),
         description: String::new(),

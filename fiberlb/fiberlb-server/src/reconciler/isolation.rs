@@ -17,6 +17,7 @@ use crate::{
     desired_state::DesiredState,
     metadata::{
         keys,
+        records::MemberRecord,
         sharing::{BlockRecord, GrantsRecord},
     },
     plan::Plan,
@@ -142,8 +143,11 @@ impl Reconciler {
 /// Whether [`member_queries`] may have a result, or a block may have to be lifted.
 fn needs_recheck(state: &DesiredState) -> bool {
     let mut members = state.pools.values().flat_map(|pool| pool.members.values());
-    !state.isolation.blocked_members.is_empty()
-        || members.any(|member| member.guest.is_some() || member.is_restricted)
+    let has_fixed_address = |member: &MemberRecord| match member.guest {
+        Some(guest) => guest.port.is_none() || member.monitor_address.is_some(),
+        None => member.is_restricted,
+    };
+    !state.isolation.blocked_members.is_empty() || members.any(has_fixed_address)
 }
 
 /// The member and monitor addresses that PrismNET must still accept, by project.

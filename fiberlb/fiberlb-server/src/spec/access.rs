@@ -24,6 +24,7 @@ const RULES_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 63;
 const HOSTS_MAX: usize = 100;
 const PATHS_MAX: usize = 32;
+const METHODS_MAX: usize = 16;
 const HEADERS_MAX: usize = 32;
 const AUTH_PATH_BYTES_MAX: usize = 2_048;
 /// This many fit in the listener's record.
@@ -48,6 +49,10 @@ pub(crate) fn access_rule(
         },
         paths: paths("paths", spec.paths.as_ref(), current.paths)?,
         except_paths: paths("except_paths", spec.except_paths.as_ref(), current.except_paths)?,
+        except_methods: match &spec.except_methods {
+            Some(list) => methods(&list.methods)?,
+            None => current.except_methods,
+        },
         allowed_cidrs: cidrs("allowed_cidrs", &spec.allowed_cidrs, current.allowed_cidrs)?,
         denied_cidrs: cidrs("denied_cidrs", &spec.denied_cidrs, current.denied_cidrs)?,
         no_login_cidrs: cidrs("no_login_cidrs", &spec.no_login_cidrs, current.no_login_cidrs)?,
@@ -98,6 +103,16 @@ fn validate_name(name: &str) -> Result<(), InvalidField> {
 fn hosts(names: &[String]) -> Result<Vec<String>, InvalidField> {
     validate_len("hosts", names, HOSTS_MAX)?;
     names.iter().map(|name| normalize_host("hosts", name)).collect()
+}
+
+fn methods(names: &[String]) -> Result<Vec<String>, InvalidField> {
+    validate_len("except_methods", names, METHODS_MAX)?;
+    let validate = |name: &String| {
+        let is_valid = name.len() <= NAME_BYTES_MAX && is_token(name);
+        let invalid = || InvalidField::new("except_methods", quoted(name), "a method, such as OPTIONS");
+        is_valid.then(|| name.to_ascii_uppercase()).ok_or_else(invalid)
+    };
+    names.iter().map(validate).collect()
 }
 
 fn paths(

@@ -157,6 +157,7 @@ pub(super) async fn run(
     // The delegations of subzones may have changed the zone again.
     let stored = api.editor.find(&name).await.ok().flatten().unwrap_or(stored);
     notes.extend(progress.notes());
+    notes.extend(api.hidden_by(&name).await.unwrap_or_default());
     notes.extend(api.expire_note(&name, &stored.zone));
     Ok(ImportOutcome { name, stored, records: file.records, notes })
 }

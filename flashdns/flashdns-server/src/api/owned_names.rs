@@ -1,37 +1,58 @@
-//! The `OwnedNames` service. A name is recorded as owned before its records are written, and stays so until
-//! they are deleted.
+//! The `OwnedNames` service. A name's records are stored in one commit with their owner.
+//!
+//! Earlier releases know only a list of each service's names. An operator's name is on that list before its
+//! records are written, and stays on it until they are deleted.
 
 mod acme;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use flashdns_core::Name;
 use flashdns_proto::v1::{self, owned_names_server::OwnedNames};
 use metadata_store::{MetadataStore as _, Version, encode};
 use photon_projects::tenancy::{Caller, Dns};
+use photon_records::{Holder, validation::validate_text};
 use photon_runtime::{Action, Resource};
 use tonic::{Code, Request, Response, Status};
 
-use super::{Api, record_sets::parse_change, status};
+use super::{Api, status, zone_name};
 use crate::{
     clock,
-    editor::ZoneName,
+    editor::{OwnedChange, ZoneName},
     metadata::{
-        decode, keys,
-        records::{Id, OWNERS, OwnedNamesRecord, RecordSetRecord},
+        keys,
+        records::{OWNERS, OwnedNamesRecord, RecordSetRecord, ZoneRecord},
     },
-    plan::{self, Author},
+    owners::{NameOwner, Purpose},
+    plan::Author,
     text,
 };
 
 /// Maximum number of names per owner. This many fit in one store record even at full length.
 const NAMES_MAX: usize = 3_000;
+/// Members cannot add names beyond this, so that the rest is left for operators.
+const MEMBER_NAMES_MAX: usize = 2_500;
+const PROJECT_NAMES_MAX: usize = 250;
 const TTL_S: u32 = 10;
+/// A challenge that is this old was left by an order that no longer exists.
+const CHALLENGE_LIFETIME_MS: u64 = 3_600_000;
 
 /// A name in the closest zone that holds it.
 struct Location {
-    name: ZoneName,
+    name: Name,
     zone: ZoneName,
-    root: Id,
+    record: ZoneRecord,
+}
+
+impl Location {
+    fn key(&self) -> String {
+        keys::name_owner(self.record.id, self.name.as_wire())
+    }
+
+    fn set(&self, rtype: &str, data: &[String]) -> Result<RecordSetRecord, Status> {
+        let result = text::record_set(&self.zone, &self.name.to_string(), rtype, TTL_S, data);
+        Ok(result.map_err(|error| status::bad_text("data", &error))?.1)
+    }
 }
 
 /// Requires write access to the owning service's namespace, and returns the author for the change log.
@@ -48,40 +69,19 @@ fn author<T>(request: &Request<T>, owner: &str) -> Result<Author, Status> {
 }
 
 impl Api {
-    async fn locate(&self, name: &str) -> Result<Location, Status> {
-        let name = text::host_name(name).map_err(|error| status::bad_text("name", &error))?;
-        let mut rest = name.text.as_str();
+    async fn locate(&self, text: &str) -> Result<Location, Status> {
+        let host = text::host_name(text).map_err(|error| status::bad_text("name", &error))?;
+        let name = Name::from_wire(&host.wire).map_err(|error| status::bad_text("name", &error.into()))?;
+        let mut rest = host.text.as_str();
         while let Some((_, parent)) = rest.split_once('.') {
             if let Ok(zone) = text::zone_name(rest)
                 && let Some(stored) = self.editor.find(&zone).await?
             {
-                return Ok(Location { name, zone, root: stored.zone.root });
+                return Ok(Location { name, zone, record: stored.zone });
             }
             rest = parent;
         }
-        Err(Status::not_found(format!(
-            "no zone holds {}; create one with: photon dns zone create",
-            name.text
-        )))
-    }
-
-    async fn stored_set(&self, location: &Location, rtype: &str) -> Result<Option<RecordSetRecord>, Status> {
-        let result = self
-            .editor
-            .store()
-            .get(&keys::record_set(location.root, &location.name.wire, rtype), Version::ABSENT)
-            .await;
-        let decoded = result.and_then(|record| record.as_ref().map(decode).transpose());
-        decoded.map_err(|error| status::store(&error))
-    }
-
-    async fn read_owned(&self, owner: &str) -> Result<(Version, OwnedNamesRecord), Status> {
-        let result = self.editor.store().get(&keys::owned(owner), Version::ABSENT).await;
-        let Some(record) = result.map_err(|error| status::store(&error))? else {
-            return Ok(Default::default());
-        };
-        let names = decode(&record).map_err(|error| status::store(&error))?;
-        Ok((record.version, names))
+        Err(Status::not_found(format!("no zone holds {name}; create one with: photon dns zone create")))
     }
 
     async fn put_owned(
@@ -98,55 +98,141 @@ impl Api {
             .map_err(|error| status::store(&error))
     }
 
-    /// Locates a name that is owned already, or has no address yet.
-    async fn locate_available(&self, name: &str, owned: &OwnedNamesRecord) -> Result<Location, Status> {
+    /// Locates a name that `service` owns already, or that has no address yet. With a `project`, the name must be
+    /// in a zone of that project. Also returns whether the name is new.
+    async fn locate_available(
+        &self,
+        service: &str,
+        project: &str,
+        name: &str,
+        listed: &OwnedNamesRecord,
+    ) -> Result<(Location, bool), Status> {
         let location = self.locate(name).await?;
+        let Location { name, record: zone, .. } = &location;
+        if !project.is_empty() {
+            if self.editor.owner(zone).await?.is_none_or(|owner| owner.project != project) {
+                return Err(Status::permission_denied(format!(
+                    "{name} is not in a zone of the project; create one with: photon dns zone create"
+                )));
+            }
+            let set =
+                RecordSetRecord { name: name.to_string(), rtype: "A".to_owned(), ttl_s: 0, data: Vec::new() };
+            self.editor.for_member(Some(project)).check_records(&zone.name, &[&set]).await?;
+        }
+        let owner = self.editor.name_owner(zone.id, name.as_wire()).await?;
+        let is_own =
+            |owner: &NameOwner| owner.purpose == Purpose::Addresses && owner.holder.service == service;
+        if owner.as_ref().is_some_and(is_own)
+            || (project.is_empty() && listed.names.contains(&name.to_string()))
+        {
+            return Ok((location, false));
+        }
+        let copy = owner.filter(|owner| owner.purpose == Purpose::WildcardCopy);
         for rtype in ["A", "AAAA", "CNAME"] {
-            if !owned.names.contains(&location.name.text)
-                && self.stored_set(&location, rtype).await?.is_some()
-            {
+            let set = self.editor.record_set(zone.root, name.as_wire(), rtype).await?;
+            if set.is_some_and(|set| copy.as_ref().is_none_or(|copy| copy.owned_records(&set).is_empty())) {
                 return Err(Status::already_exists(format!(
-                    "{} has {rtype} records already; delete them first",
-                    location.name.text
+                    "{name} has {rtype} records already; delete them first"
                 )));
             }
         }
-        Ok(location)
+        Ok((location, true))
+    }
+
+    /// Describes the owner of a name, without sets.
+    fn new_owner(&self, location: &Location, holder: Holder, purpose: Purpose) -> NameOwner {
+        let mut owner = NameOwner::default();
+        owner.zone.clone_from(&location.zone.text);
+        owner.name = location.name.to_string();
+        owner.holder = holder.owning(true);
+        owner.purpose = purpose;
+        owner.is_confirmed = self.owners_gate.is_open();
+        owner
     }
 
     async fn write_addresses(
         &self,
         location: &Location,
-        addresses: &[String],
+        service: &str,
+        entry: &v1::OwnedName,
         author: &Author,
     ) -> Result<(), Status> {
-        let mut changes = Vec::new();
+        let default_kind = if service == "fiberlb" { "load balancer" } else { "floating IP" };
+        let kind = if entry.resource_kind.is_empty() { default_kind } else { &entry.resource_kind };
+        for text in [kind, &entry.resource] {
+            validate_text("resource", text).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        }
+        let holder = Holder::new(service, kind, "", &entry.resource);
+        let mut owner = self.new_owner(location, holder, Purpose::Addresses);
+        owner.project.clone_from(&entry.project_id);
         for (rtype, is_ipv6) in [("A", false), ("AAAA", true)] {
-            let data = addresses.iter().filter(|address| address.contains(':') == is_ipv6).cloned().collect();
-            let name = location.name.text.clone();
-            let r#type = rtype.to_owned();
-            let desired = parse_change(
-                &location.zone,
-                v1::RecordSetChange { name, r#type, ttl_s: TTL_S, data, ..Default::default() },
-            )?;
-            if self.stored_set(location, rtype).await?.map(|set| set.data).unwrap_or_default()
-                != desired.set.data
-            {
-                changes.push(desired);
+            let addresses = entry.addresses.iter().filter(|address| address.contains(':') == is_ipv6);
+            let addresses: Vec<String> = addresses.cloned().collect();
+            if !addresses.is_empty() {
+                owner.sets.push(location.set(rtype, &addresses)?);
             }
         }
-        if !changes.is_empty() {
-            let request = plan::Request {
-                changes,
-                soa: None,
-                expected: Version::ABSENT,
-                author: author.clone(),
-                repeat: None,
+        self.editor
+            .change_owned(&location.zone, &location.name, &OwnedChange::Addresses(&owner), author)
+            .await?;
+        Ok(())
+    }
+
+    /// The names of a service in all zones, each with its key.
+    async fn names_of(&self, service: &str) -> Result<Vec<(String, NameOwner)>, Status> {
+        let mut owners = self.editor.name_owners(keys::NAME_OWNERS).await?;
+        owners.retain(|(_, owner)| owner.holder.service == service);
+        Ok(owners)
+    }
+
+    /// Deletes a service's names whose keys are not in `desired`, and its expired challenges.
+    async fn release_others(
+        &self,
+        service: &str,
+        desired: &BTreeSet<&String>,
+        author: &Author,
+    ) -> Result<(), Status> {
+        for (key, owner) in self.names_of(service).await? {
+            let is_expired = owner.challenged_unix_ms.abs_diff(author.at_unix_ms) > CHALLENGE_LIFETIME_MS;
+            let change = match owner.purpose {
+                Purpose::Addresses if !desired.contains(&key) => OwnedChange::Release,
+                Purpose::Challenge if is_expired => OwnedChange::RemoveChallenge(None),
+                _ => continue,
             };
-            self.editor.change(&location.zone, &request).await?;
+            let zone = zone_name(&owner.zone)?;
+            let Ok(name) = Name::parse(&owner.name) else { continue };
+            // The key may be that of a deleted zone, which the sweeper has not collected yet.
+            let current = self.editor.find(&zone).await?;
+            if current.is_some_and(|current| key.starts_with(&keys::name_owners(current.zone.id))) {
+                let result = self.editor.change_owned(&zone, &name, &change, author).await;
+                tolerate(result.map_err(Status::from), &mut Vec::new())?;
+            }
         }
         Ok(())
     }
+
+    async fn check_name_limits(&self, service: &str, project: &str, listed: usize) -> Result<(), Status> {
+        let names = self.names_of(service).await?;
+        let of_members: Vec<&str> = names
+            .iter()
+            .map(|(_, owner)| owner.project.as_str())
+            .filter(|project| !project.is_empty())
+            .collect();
+        let limit = if project.is_empty() { NAMES_MAX } else { MEMBER_NAMES_MAX };
+        if listed + of_members.len() >= limit {
+            return Err(Status::resource_exhausted(format!(
+                "{service} owns {limit} names, which is the limit"
+            )));
+        }
+        if of_members.iter().filter(|other| **other == project).count() >= PROJECT_NAMES_MAX {
+            return Err(project_limit_error());
+        }
+        Ok(())
+    }
+}
+
+fn project_limit_error() -> Status {
+    Status::resource_exhausted(format!("a project's members can give {PROJECT_NAMES_MAX} DNS names"))
 }
 
 /// Records a failure that concerns only one name in `problems`, so that the remaining names are still
@@ -155,6 +241,7 @@ fn tolerate<T>(result: Result<T, Status>, problems: &mut Vec<String>) -> Result<
     result.map(Some).or_else(|status| match status.code() {
         Code::NotFound
         | Code::AlreadyExists
+        | Code::PermissionDenied
         | Code::InvalidArgument
         | Code::FailedPrecondition
         | Code::ResourceExhausted
@@ -180,21 +267,20 @@ impl OwnedNames for Api {
         &self,
         request: Request<v1::CheckOwnedNameRequest>,
     ) -> Result<Response<v1::OwnedName>, Status> {
-        let v1::CheckOwnedNameRequest { owner, name } = request.get_ref();
+        let v1::CheckOwnedNameRequest { owner, name, project_id } = request.get_ref();
         author(&request, owner)?;
         if name.starts_with("*.") {
             self.applications_gate.require("a wildcard as a DNS name").await?;
         }
-        let (_, owned) = self.read_owned(owner).await?;
-        if owned.names.len() >= NAMES_MAX {
-            return Err(Status::resource_exhausted(format!(
-                "{owner} owns {NAMES_MAX} names, which is the limit"
-            )));
+        if !project_id.is_empty() {
+            self.owners_gate.require("a DNS name from a project's member").await?;
         }
-        Ok(Response::new(v1::OwnedName {
-            name: self.locate_available(name, &owned).await?.name.text,
-            addresses: Vec::new(),
-        }))
+        let (listed, _) = self.editor.read::<OwnedNamesRecord>(&keys::owned(owner)).await?;
+        let (location, is_new) = self.locate_available(owner, project_id, name, &listed).await?;
+        if is_new {
+            self.check_name_limits(owner, project_id, listed.names.len()).await?;
+        }
+        Ok(Response::new(v1::OwnedName { name: location.name.to_string(), ..v1::OwnedName::default() }))
     }
 
     async fn set_owned_names(
@@ -206,26 +292,38 @@ impl OwnedNames for Api {
         if names.len() > NAMES_MAX {
             return Err(status::invalid("names", names.len(), "at most 3,000"));
         }
-        let (mut version, before) = self.read_owned(owner).await?;
+        let (before, mut version) = self.editor.read::<OwnedNamesRecord>(&keys::owned(owner)).await?;
         let mut desired = BTreeMap::new();
+        let mut project_counts = BTreeMap::<&str, usize>::new();
         let mut problems = Vec::new();
-        for v1::OwnedName { name, addresses } in names {
-            let available = tolerate(self.locate_available(name, &before).await, &mut problems)?;
-            desired.extend(available.map(|location| (location.name.text.clone(), (location, addresses))));
+        for entry in names {
+            let count = project_counts.entry(&entry.project_id).or_default();
+            *count += usize::from(!entry.project_id.is_empty());
+            let available = if *count > PROJECT_NAMES_MAX {
+                Err(project_limit_error())
+            } else {
+                self.locate_available(owner, &entry.project_id, &entry.name, &before).await
+            };
+            let available = tolerate(available, &mut problems)?;
+            desired.extend(available.map(|(location, _)| (location.key(), (location, entry))));
         }
-        let after = OwnedNamesRecord { names: desired.keys().cloned().collect() };
+        let of_operators = desired.values().filter(|(_, entry)| entry.project_id.is_empty());
+        let after =
+            OwnedNamesRecord { names: of_operators.map(|(location, _)| location.name.to_string()).collect() };
         let combined = OwnedNamesRecord { names: &before.names | &after.names };
         if combined != before {
             version = self.put_owned(owner, version, &combined).await?;
         }
-        for (location, addresses) in desired.values() {
-            tolerate(self.write_addresses(location, addresses, &author).await, &mut problems)?;
+        for (location, entry) in desired.values() {
+            tolerate(self.write_addresses(location, owner, entry, &author).await, &mut problems)?;
         }
         for name in before.names.difference(&after.names) {
-            if let Some(location) = tolerate(self.locate(name).await, &mut Vec::new())? {
-                self.write_addresses(&location, &[], &author).await?;
+            let location = tolerate(self.locate(name).await, &mut Vec::new())?;
+            if let Some(location) = location.filter(|location| !desired.contains_key(&location.key())) {
+                self.write_addresses(&location, owner, &v1::OwnedName::default(), &author).await?;
             }
         }
+        self.release_others(owner, &desired.keys().collect(), &author).await?;
         if combined != after {
             self.put_owned(owner, version, &after).await?;
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use flashdns_core::{
-    Change, Name, Zone,
+    Change, Name, Zone, rtype,
     validate::{self, Note},
 };
 use flashdns_proto::v1::{
@@ -13,12 +13,13 @@ use metadata_store::{MetadataStore as _, Record, Version};
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
-use super::{Api, page_size, status, wire, zone_name};
+use super::{Api, authorize_operator, page_size, status, wire, zone_name};
 use crate::{
     editor::{Stored, ZoneName},
     metadata::{
         decode, keys,
         records::{RecordSetRecord, ZoneRecord},
+        settings::Role,
     },
     page::PageToken,
     plan::{self, Precondition, SetChange},
@@ -60,7 +61,7 @@ impl RecordSets for RecordSetsApi {
         if cursor.is_first && has_soa {
             page.record_sets.push(wire::record_set(plan::soa_set(&zone), version));
         }
-        self.fill_page(&mut page, &cursor, size).await?;
+        self.fill_page(&mut page, &name, &zone, &cursor, size).await?;
         Ok(Response::new(page))
     }
 
@@ -81,7 +82,8 @@ impl RecordSets for RecordSetsApi {
         let RecordSetRecord { name: owner, rtype, .. } = target.set;
         let record = stored.ok_or_else(|| Status::not_found(format!("{owner} {rtype}: does not exist")))?;
         let set = decode(&record).map_err(|error| status::store(&error))?;
-        Ok(Response::new(wire::record_set(set, record.version)))
+        let mut described = api.describe_sets(&name, &zone, vec![(set, record.version)]).await?;
+        Ok(Response::new(described.pop().unwrap_or_default()))
     }
 
     async fn change_record_sets(
@@ -89,6 +91,9 @@ impl RecordSets for RecordSetsApi {
         request: Request<v1::ChangeRecordSetsRequest>,
     ) -> Result<Response<v1::ChangeRecordSetsResponse>, Status> {
         let (api, author) = self.0.writer(&request, &request.get_ref().comment)?;
+        if request.get_ref().force {
+            authorize_operator(&request, "", "force a change")?;
+        }
         let request = request.into_inner();
         let name = zone_name(&request.zone)?;
         let idempotency = idempotency_key(&request)?;
@@ -97,6 +102,9 @@ impl RecordSets for RecordSetsApi {
         if api.editor.member_project().is_some() {
             // The preview's errors would reveal another project's records.
             api.editor.zone(&name).await?;
+        }
+        if !request.force {
+            api.ensure_not_owned(&name, &changes).await?;
         }
         let notes = self.preview(&name, &changes, &input_owners)?;
         let change_request =
@@ -125,6 +133,7 @@ impl RecordSetsApi {
     ) -> Result<Vec<String>, Status> {
         let Some(before) = self.0.served_zone(name) else { return Ok(Vec::new()) };
         let owner_notes = relative_owner_notes(&before, changes, input_owners);
+        let requested = changes;
         let changes: Vec<Change> = changes.iter().filter_map(to_zone_change).collect();
         // Unservable changes are rejected elsewhere, against the stored zone.
         let Ok(after) = before.with_changes(&changes) else { return Ok(Vec::new()) };
@@ -132,13 +141,34 @@ impl RecordSetsApi {
             .map_err(|error| status::bad_text("changes", &error.into()))?;
         let puts = changes.iter().filter(|change| matches!(change, Change::Put(_)));
         let notes = validate::notes_on(&after, puts.map(|change| (change.owner(), change.rtype())));
-        Ok(owner_notes.iter().chain(&notes).map(ToString::to_string).collect())
+        let mut notes: Vec<String> = owner_notes.iter().chain(&notes).map(ToString::to_string).collect();
+        notes.extend(self.0.hidden_writes(&after, requested, &notes));
+        notes.extend(self.foreign_key_note(&after, &changes));
+        Ok(notes)
+    }
+
+    /// Warns about a DNSKEY whose algorithm the zone is not signed with (RFC 4035 §2.2).
+    fn foreign_key_note(&self, zone: &Zone, changes: &[Change]) -> Option<String> {
+        let is_keys = |change: &Change| change.rtype() == rtype::DNSKEY && change.owner() == zone.name();
+        let keys = zone.rrset(zone.name(), rtype::DNSKEY).filter(|_| changes.iter().any(is_keys))?;
+        let served = self.0.directory.get(zone.name())?;
+        let dnssec = served.current.settings.dnssec.as_ref()?;
+        let algorithm = |dnskey: &[u8]| dnskey.get(3).copied();
+        let own: Vec<u8> = dnssec.signing_keys(Role::Ksk).filter_map(|key| algorithm(&key.dnskey)).collect();
+        let other =
+            keys.data.iter().filter_map(|data| algorithm(data)).find(|number| !own.contains(number))?;
+        Some(format!(
+            "{} DNSKEY: the zone is not signed with algorithm {other}, so strict resolvers and secondaries reject it",
+            zone.name()
+        ))
     }
 
     /// Fills the page up to `size` record sets and sets the next page token.
     async fn fill_page(
         &self,
         page: &mut v1::ListRecordSetsResponse,
+        name: &ZoneName,
+        zone: &ZoneRecord,
         cursor: &PageToken,
         size: usize,
     ) -> Result<(), Status> {
@@ -147,9 +177,9 @@ impl RecordSetsApi {
             page.next_page_token = PageToken::start_token(&cursor.prefix);
             return Ok(());
         }
-        let set = |record: &Record| Ok(wire::record_set(decode(record)?, record.version));
+        let set = |record: &Record| Ok((decode(record)?, record.version));
         let rows = cursor.read(self.0.editor.store(), remaining, set).await?;
-        page.record_sets.extend(rows.items);
+        page.record_sets.extend(self.0.describe_sets(name, zone, rows.items).await?);
         page.next_page_token = rows.next_page_token;
         Ok(())
     }
@@ -215,7 +245,7 @@ fn parse_changes(zone: &ZoneName, requests: Vec<v1::RecordSetChange>) -> Result<
     Ok(changes)
 }
 
-pub(super) fn parse_change(zone: &ZoneName, request: v1::RecordSetChange) -> Result<SetChange, Status> {
+fn parse_change(zone: &ZoneName, request: v1::RecordSetChange) -> Result<SetChange, Status> {
     let precondition = parse_precondition(&request)?;
     let target = parse_target(zone, &request.name, &request.r#type)?;
     if target.set.rtype == "SOA" {

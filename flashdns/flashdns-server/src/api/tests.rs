@@ -5,6 +5,7 @@ mod budgets;
 mod delegations;
 mod imports;
 mod names;
+mod owners;
 mod restore;
 
 use flashdns_proto::v1::{

@@ -15,7 +15,7 @@ pub(super) fn soa(record: SoaRecord) -> v1::Soa {
 
 pub(super) fn record_set(record: RecordSetRecord, version: Version) -> v1::RecordSet {
     let RecordSetRecord { name, rtype, ttl_s, data } = text::for_display(record);
-    v1::RecordSet { name, r#type: rtype, ttl_s, data, version: version.0 }
+    v1::RecordSet { name, r#type: rtype, ttl_s, data, version: version.0, owner: String::new() }
 }
 
 pub(super) fn change(record: ChangeRecord) -> v1::Change {

@@ -11,6 +11,7 @@ use tonic::{Request, Response, Status};
 use super::{
     Api, authorize_operator, changes, dnssec,
     imports::{self, ImportOutcome, ImportRequest},
+    owners::export_lines,
     page_size, status, wire, zone_name,
 };
 use crate::{
@@ -23,6 +24,7 @@ use crate::{
         records::{RecordSetRecord, SoaRecord, ZoneRecord},
         settings::Owner,
     },
+    owners::Owners,
     page::PageToken,
     plan::{self, Author},
     text,
@@ -112,8 +114,14 @@ impl Zones for ZonesApi {
         request: Request<v1::DeleteZoneRequest>,
     ) -> Result<Response<v1::DeleteZoneResponse>, Status> {
         let (api, author) = self.0.writer(&request, "")?;
-        let v1::DeleteZoneRequest { name, expected_version } = request.into_inner();
+        if request.get_ref().force {
+            authorize_operator(&request, "", "force a deletion")?;
+        }
+        let v1::DeleteZoneRequest { name, expected_version, force } = request.into_inner();
         let name = zone_name(&name)?;
+        if !force {
+            api.ensure_zone_unused(&name).await?;
+        }
         let version = api.editor.delete(&name, Version(expected_version), author.at_unix_ms).await?;
         tracing::info!(zone = name.text, actor = author.actor, "zone deleted");
         api.sweep.notify_one();
@@ -162,7 +170,8 @@ impl Zones for ZonesApi {
         let api = self.0.reader(&request)?;
         let name = zone_name(&request.get_ref().name)?;
         let Stored { zone, .. } = api.editor.zone(&name).await?;
-        Ok(Response::new(api.export(zone)))
+        let owners = api.editor.all_owners(zone.id).await?;
+        Ok(Response::new(api.export(zone, Arc::new(owners))))
     }
 
     async fn list_changes(
@@ -194,16 +203,22 @@ impl ZoneRestores for ZonesApi {
 impl Api {
     pub(super) async fn create(
         &self,
-        request: v1::CreateZoneRequest,
+        mut request: v1::CreateZoneRequest,
         author: &Author,
     ) -> Result<v1::Zone, Status> {
+        if request.name_servers.is_empty() {
+            request.name_servers = self.inherited_name_servers(&zone_name(&request.name)?);
+            request.name_servers.truncate(NAME_SERVERS_MAX);
+        }
         let spec = new_zone(request)?;
         let stored = self.editor.create(&spec, author).await?;
         self.wait_served(&spec.name, stored.version).await;
         self.settle_delegations().await;
         // The delegations of existing subzones may have changed the zone.
         let stored = self.editor.find(&spec.name).await.ok().flatten().unwrap_or(stored);
-        self.describe_zone_with_notes(&spec.name, stored).await
+        let mut zone = self.describe_zone_with_notes(&spec.name, stored).await?;
+        zone.notes.extend(self.hidden_by(&spec.name).await.unwrap_or_default());
+        Ok(zone)
     }
 
     /// One page of a project's zones. The token is the last name of the previous page.
@@ -335,7 +350,11 @@ impl Api {
     }
 
     /// Streams the zone as zone file text: the SOA, then the other record sets page by page.
-    fn export(&self, zone: ZoneRecord) -> BoxStream<'static, Result<v1::ExportZoneResponse, Status>> {
+    fn export(
+        &self,
+        zone: ZoneRecord,
+        owners: Arc<Owners>,
+    ) -> BoxStream<'static, Result<v1::ExportZoneResponse, Status>> {
         let store = self.editor.store().clone();
         let head =
             format!("; {} serial {}, exported at {}\n", zone.name, zone.serial, clock::unix_ms() / 1000)
@@ -344,6 +363,7 @@ impl Api {
         let pages = futures::stream::try_unfold(Some(None), move |cursor| {
             let store = store.clone();
             let prefix = prefix.clone();
+            let owners = Arc::clone(&owners);
             async move {
                 let Some(token) = cursor else { return Ok(None) };
                 let page = store.scan(&prefix, EXPORT_ROWS, Option::as_ref(&token)).await;
@@ -351,7 +371,7 @@ impl Api {
                 let mut text = String::new();
                 for record in &page.records {
                     let set: RecordSetRecord = decode(record).map_err(|error| status::store(&error))?;
-                    text.push_str(&text::zone_file_lines(set));
+                    text.push_str(&export_lines(&owners, set));
                 }
                 Ok(Some((v1::ExportZoneResponse { text }, page.next.map(Some))))
             }

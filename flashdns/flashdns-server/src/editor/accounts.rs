@@ -17,6 +17,8 @@ use crate::{
 
 /// Maximum number of unfinished imports per project. Their rows use store space but belong to no zone.
 const UNFINISHED_IMPORTS_MAX: usize = 4;
+/// The store accepts 1,024 compares and writes in a commit. The rest is for the history and the account.
+const OPERATIONS_MAX: usize = 1_018;
 
 type Sets<'a> = &'a [&'a RecordSetRecord];
 
@@ -132,7 +134,8 @@ impl Editor {
             answer: response.map(|(key, _)| key.to_owned()),
             bytes: puts(commit, keys::LOG).chain(response).map(|(_, bytes)| bytes).sum(),
         };
-        for expired in history.push(change) {
+        let operations = commit.compares.len() + commit.writes.len();
+        for expired in history.push(change, OPERATIONS_MAX.saturating_sub(operations) / 2) {
             commit.writes.push(Write::Delete { key: keys::change(zone.id, expired.sequence) });
             commit.writes.extend(expired.answer.map(|key| Write::Delete { key }));
         }

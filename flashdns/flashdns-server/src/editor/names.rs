@@ -138,7 +138,7 @@ impl Editor {
     }
 
     /// Refuses a member's record sets that would answer for names in another project's grant.
-    pub(super) async fn check_records(&self, zone: &str, sets: &[&RecordSetRecord]) -> Result<(), EditError> {
+    pub(crate) async fn check_records(&self, zone: &str, sets: &[&RecordSetRecord]) -> Result<(), EditError> {
         let Some(project) =
             self.member_project().or_else(|| self.restored_project()).filter(|_| !sets.is_empty())
         else {

@@ -1,5 +1,5 @@
-//! The record sets that an import does not own: other services' names, maintained delegations, and the keys
-//! of another provider that were added for a move.
+//! The record sets that an import does not own: other services' names and challenges, maintained delegations,
+//! and the keys of another provider that were added for a move.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +14,7 @@ use crate::{
         keys,
         records::{OWNERS, OwnedNamesRecord, RecordSetRecord, ZoneRecord},
     },
+    owners::{NameOwner, Purpose},
 };
 
 const READ_CONCURRENCY: usize = 16;
@@ -30,11 +31,32 @@ pub(super) struct Retained {
     pub(super) notes: Vec<String>,
 }
 
+impl Retained {
+    /// Adds the owned records of the zone's `set` to the file's.
+    fn keep_records(
+        &mut self,
+        name: &Name,
+        owner: &NameOwner,
+        mut set: RecordSetRecord,
+        file_set: Option<&RecordSetRecord>,
+    ) {
+        let owned = owner.owned_records(&set);
+        if owned.is_empty() {
+            return;
+        }
+        let records: BTreeSet<&String> = file_set.iter().flat_map(|set| &set.data).chain(owned).collect();
+        set.data = records.into_iter().cloned().collect();
+        self.overrides.insert((name.as_wire().to_vec(), set.rtype.clone()), Some(set));
+    }
+}
+
 /// Why a set may outlive an import.
 #[derive(Debug)]
 enum Claim {
-    /// An address record of this service.
-    Service(&'static str),
+    /// An address record of this owner.
+    Addresses(String),
+    /// The records of a challenge, or a wildcard's copy for one.
+    Temporary(Box<NameOwner>),
     Delegation(MaintainedSet),
     /// The absent DS of a maintained delegation. An old file must not bring one back.
     NoDs,
@@ -49,13 +71,25 @@ async fn claims(editor: &Editor, apex: &Name, zone: &ZoneRecord) -> Result<Claim
     for rtype in ["DNSKEY", "CDS", "CDNSKEY"] {
         claims.push((apex.clone(), rtype.to_owned(), Claim::AddedKeys));
     }
+    // A node of an earlier release lists a name without storing its owner.
+    let mut addresses = BTreeMap::new();
     for service in OWNERS {
         let (owned, _) = editor.read::<OwnedNamesRecord>(&keys::owned(service)).await?;
         let names = owned.names.iter().filter_map(|name| Name::parse(name).ok());
-        for name in names.filter(|name| name.is_within(apex)) {
-            claims
-                .extend(["A", "AAAA"].map(|rtype| (name.clone(), rtype.to_owned(), Claim::Service(service))));
+        addresses.extend(names.filter(|name| name.is_within(apex)).map(|name| (name, service.to_owned())));
+    }
+    for (_, owner) in editor.name_owners(&keys::name_owners(zone.id)).await? {
+        let Ok(name) = Name::parse(&owner.name) else { continue };
+        if owner.purpose == Purpose::Addresses {
+            addresses.insert(name, owner.holder.to_string());
+            continue;
         }
+        let claim = || Claim::Temporary(Box::new(owner.clone()));
+        claims.extend(owner.sets.iter().map(|set| (name.clone(), set.rtype.clone(), claim())));
+    }
+    for (name, owner) in addresses {
+        let claim = || Claim::Addresses(owner.clone());
+        claims.extend(["A", "AAAA"].map(|rtype| (name.clone(), rtype.to_owned(), claim())));
     }
     for delegation in editor.delegations(&keys::delegations(zone.id)).await? {
         let has = |rtype| delegation.sets.iter().any(|entry| entry.set.rtype == rtype);
@@ -98,18 +132,42 @@ fn merge(file: &ZoneFile, claims: &Claims, current: Vec<Option<RecordSetRecord>>
     let mut retained = Retained::default();
     for ((name, rtype, claim), set) in claims.iter().zip(current) {
         let file_set = in_file.get(&(name.as_wire(), rtype.as_str())).copied();
+        let aliases = || {
+            let dnames =
+                std::iter::successors(name.parent(), Name::parent).map(|ancestor| (ancestor, "DNAME"));
+            dnames.chain([(name.clone(), "CNAME")]).filter(|(name, rtype)| has(name, rtype))
+        };
         let owner = match claim {
-            Claim::Service(service) if live.contains(name) => *service,
+            Claim::Temporary(owner) => {
+                let is_replaced = match owner.purpose {
+                    Purpose::Challenge => false,
+                    _ => in_file.keys().any(|(owner, _)| *owner == name.as_wire()),
+                };
+                if let Some(set) = set.filter(|_| !is_replaced && aliases().next().is_none()) {
+                    retained.keep_records(name, owner, set, file_set);
+                }
+                continue;
+            }
+            Claim::Addresses(owner) if live.contains(name) => {
+                for (alias, rtype) in aliases() {
+                    if retained.overrides.insert((alias.as_wire().to_vec(), rtype.to_owned()), None).is_none()
+                    {
+                        retained
+                            .notes
+                            .push(format!("{alias} {rtype}: was skipped, as {name} is managed by {owner}"));
+                    }
+                }
+                owner.as_str()
+            }
             Claim::Delegation(entry) if entry.is_adopted && file_set.is_some() => continue,
             Claim::Delegation(entry) if set.as_ref().is_some_and(|set| entry.covers(set)) => "flashdns",
             Claim::NoDs if set.is_none() => "flashdns",
             Claim::AddedKeys if file_set.is_none() => "flashdns",
             _ => continue,
         };
-        let is_redirected = has(name, "CNAME")
-            || (matches!(rtype.as_str(), "NS" | "DS") && has(name, "DNAME"))
-            || std::iter::successors(name.parent(), Name::parent).any(|ancestor| has(&ancestor, "DNAME"));
-        if is_redirected {
+        let is_redirected =
+            aliases().next().is_some() || (matches!(rtype.as_str(), "NS" | "DS") && has(name, "DNAME"));
+        if is_redirected && !matches!(claim, Claim::Addresses(_)) {
             let note = format!("{name} {rtype}: is managed by {owner}, but the file's alias replaces it");
             retained.notes.extend(set.map(|_| note));
             continue;

@@ -5,7 +5,9 @@
 //! other than letters, digits, `-`, `_` and `*` are escaped, so that a label cannot contain a separator.
 
 use flashdns_records::layout::{self, FENCES, OWNED};
-pub(crate) use flashdns_records::layout::{ACCOUNTS, CLOCK_POLL, CLOCKS, DELEGATIONS, HOSTS, restored};
+pub(crate) use flashdns_records::layout::{
+    ACCOUNTS, CLOCK_POLL, CLOCKS, DELEGATIONS, HOSTS, NAME_OWNERS, name_owners, restored,
+};
 pub use flashdns_records::layout::{rows, settings};
 
 use super::records::Id;
@@ -123,6 +125,11 @@ pub(crate) fn delegations(parent: Id) -> String {
 /// Key of the delegation of a child, given in wire form.
 pub(crate) fn delegation(parent: Id, child: &[u8]) -> String {
     delegations(parent) + &owner_to_path(child)
+}
+
+/// Key of the owner of a name, given in wire form.
+pub(crate) fn name_owner(zone: Id, name: &[u8]) -> String {
+    name_owners(zone) + &owner_to_path(name)
 }
 
 /// Key of a domain's fence. Domains are hashed onto 256 keys, which all fit in one commit.

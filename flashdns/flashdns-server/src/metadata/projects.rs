@@ -117,14 +117,15 @@ pub(crate) struct RetainedChange {
 
 impl History {
     /// Adds a change, and returns the older ones that no longer fit.
-    pub(crate) fn push(&mut self, change: RetainedChange) -> Vec<RetainedChange> {
+    /// Any beyond `expired_max` stay until a later change.
+    pub(crate) fn push(&mut self, change: RetainedChange, expired_max: usize) -> Vec<RetainedChange> {
         // An idempotency ID can be used again after a day.
         for earlier in &mut self.changes {
             earlier.answer.take_if(|key| Some(&*key) == change.answer.as_ref());
         }
         self.changes.push_back(change);
         let mut expired = Vec::new();
-        while self.changes.len() > 1 && self.is_overfull() {
+        while self.changes.len() > 1 && self.is_overfull() && expired.len() < expired_max {
             expired.extend(self.changes.pop_front());
         }
         expired

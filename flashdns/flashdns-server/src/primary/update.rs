@@ -1,7 +1,7 @@
 //! Commits a dynamic update (RFC 2136) as one change of the zone. Prerequisites and the key are checked
 //! against the store, and the commit fails if the zone changed since, so an update is atomic across nodes.
 
-use std::{net::IpAddr, time::Duration};
+use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 use flashdns_core::{
     Change, Name, RrSet, Zone,
@@ -17,16 +17,19 @@ use super::{PROJECT_UPDATES_MAX, Primary, activity::Outcome, project_permit, rep
 use crate::{
     clock,
     editor::{ATTEMPTS_MAX, EditError, ZoneName, back_off},
-    metadata::settings::TsigKey,
-    plan::{self, Author, Basis, Precondition, SetChange},
+    metadata::{keys, settings::TsigKey},
+    owners::{Objection, Owners},
+    plan::{self, Author, Basis, Planned, Precondition, SetChange},
     served_zones::ServedZone,
     text::{self, TextError},
 };
 
-/// Maximum number of record sets that one update may change, as in the API.
-const CHANGES_MAX: usize = 500;
-/// Maximum number of prerequisites and update records in one message.
-const RECORDS_MAX: usize = 2000;
+/// Maximum number of record sets that one update may change. They must fit in one commit.
+const CHANGES_MAX: usize = 1000;
+/// Maximum number of compares of rows that fit in a commit beside their writes.
+const ROW_COMPARES_MAX: usize = 400;
+/// Maximum number of names in one message.
+const NAMES_MAX: usize = 2000;
 const TIMEOUT: Duration = Duration::from_secs(10);
 const SERVE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -34,7 +37,7 @@ const SERVE_TIMEOUT: Duration = Duration::from_secs(1);
 enum UpdateError {
     #[error("the key does not allow this change")]
     Forbidden,
-    #[error("more than {RECORDS_MAX} records or {CHANGES_MAX} changed record sets")]
+    #[error("more than {NAMES_MAX} names or {CHANGES_MAX} changed record sets")]
     TooLarge,
     #[error("too many updates are in progress, or the metadata store is too slow")]
     Overloaded,
@@ -115,9 +118,10 @@ impl Primary {
     ) -> Result<Version, UpdateError> {
         let name = &zone.name();
         let repeat = (id.idempotency_id(), 0);
-        let owners: Vec<&[u8]> =
-            message.answers.iter().chain(&message.authority).map(|record| record.owner.as_wire()).collect();
-        if owners.len() > RECORDS_MAX {
+        let records = message.answers.iter().chain(&message.authority);
+        let names: BTreeSet<Name> = records.map(|record| record.owner.to_lowercase()).collect();
+        let owners: Vec<&[u8]> = names.iter().map(Name::as_wire).collect();
+        if owners.len() > NAMES_MAX {
             return Err(UpdateError::TooLarge);
         }
         let served_zone = zone.unsigned.as_ref().unwrap_or(&zone.current.zone);
@@ -135,12 +139,15 @@ impl Primary {
                 return Ok(applied.version);
             }
             let basis = editor.read_basis(name, stored, owners.clone()).await?;
+            let existing = names.iter().filter(|name| !basis.sets_at(name.as_wire()).is_empty());
+            let holders = editor.owners_of(basis.zone.id, &name.wire, existing.cloned().collect()).await?;
             let request = evaluate(&basis, served_zone, key, message)
+                .and_then(|sets| respect_owners(&basis, &holders, sets))
                 .and_then(|sets| build_request(name, served_zone, sets, author));
             let planned = request.and_then(|request| {
                 let request = plan::Request { repeat: Some(repeat.clone()), ..request };
                 let planned = plan::plan(&basis, &request).map_err(EditError::from)?;
-                Ok(planned.map(|planned| (request, planned)))
+                Ok(planned.map(|planned| (request, fit_commit(planned))))
             });
             match planned {
                 Ok(Some((request, planned))) => match editor.commit_plan(&basis, &request, planned).await {
@@ -176,6 +183,30 @@ fn evaluate(
         Err(Rcode::Refused) => Err(UpdateError::Forbidden),
         other => other.map_err(UpdateError::Rejected),
     }
+}
+
+/// Leaves out what would change owned records. Sync tools delete all that their files lack, and a refusal would
+/// keep them from doing the rest.
+fn respect_owners(basis: &Basis, owners: &Owners, sets: Vec<RrSet>) -> Result<Vec<RrSet>, UpdateError> {
+    let mut allowed = Vec::new();
+    for set in sets {
+        match owners.check(&basis.sets_at(set.owner.as_wire()), &text::to_stored(&set)) {
+            None => allowed.push(set),
+            Some(Objection { merged, holder, .. }) => {
+                tracing::debug!(name = %set.owner, owner = %holder, "an update leaves owned records as they are");
+                allowed.extend(merged.as_ref().map(text::rrset).transpose()?);
+            }
+        }
+    }
+    Ok(allowed)
+}
+
+/// Drops the compares of rows from a large commit. The compare of the zone's record covers them.
+fn fit_commit(mut planned: Planned) -> Planned {
+    if planned.compares.len() > ROW_COMPARES_MAX {
+        planned.compares.retain(|compare| !compare.key.starts_with(keys::RECORD_SETS));
+    }
+    planned
 }
 
 /// Validates the changed sets by the same rules as the API.

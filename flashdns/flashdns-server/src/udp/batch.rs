@@ -20,9 +20,10 @@ use std::{
 /// Datagrams per system call. A larger batch gains nothing measurable and uses more cache.
 pub(crate) const BATCH_SIZE: usize = 64;
 
-/// Buffer size per query: the UDP payload of one Ethernet frame. The sender of a longer datagram must use
-/// TCP. The size is not a power of two, so that the slots map to different cache sets.
-pub(crate) const RECEIVE_BYTES: usize = 1472;
+/// Buffer size per query. It holds any datagram, because some clients send large updates only by UDP. A query
+/// touches only the start of its slot, so the rest needs no memory. The size is an odd multiple of a cache line,
+/// so that the slots map to different cache sets.
+const RECEIVE_BYTES: usize = 1025 * 64;
 
 /// Buffer size for one `IP_PKTINFO` or `IPV6_PKTINFO` control message.
 const CONTROL_BYTES: usize = 64;
@@ -63,8 +64,6 @@ pub(crate) struct Source<'a> {
     pub(crate) address: SocketAddr,
     /// Ancillary data that sets the reply's source address to the query's destination.
     pub(crate) control: &'a [u8],
-    /// Whether the datagram was longer than [`RECEIVE_BYTES`].
-    pub(crate) is_truncated: bool,
 }
 
 /// The result of sending a batch.
@@ -140,7 +139,7 @@ impl Batch {
         }
     }
 
-    /// Iterates over the first `received` datagrams, including any that the kernel truncated.
+    /// Iterates over the first `received` datagrams.
     pub(crate) fn queries(&self, received: usize) -> impl Iterator<Item = &[u8]> {
         let slots = self.queries.chunks_exact(RECEIVE_BYTES).zip(&self.receives).take(received);
         slots.map(|(query, header)| received_bytes(query, header))
@@ -168,8 +167,7 @@ impl Batch {
             let control_bytes = header.msg_hdr.msg_controllen.min(CONTROL_BYTES);
             clear_interface(&mut self.controls[slot], control_bytes);
             let control = &self.controls[slot].0[..control_bytes];
-            let is_truncated = header.msg_hdr.msg_flags & libc::MSG_TRUNC != 0;
-            let source = Source { index: slot, address, control, is_truncated };
+            let source = Source { index: slot, address, control };
             let Some(length) = answer(source, received_bytes(query, header), reply) else { continue };
             // Reuse the slot's receive iovec for the reply.
             let vector = &mut self.vectors[slot];
@@ -310,14 +308,14 @@ mod tests {
     }
 
     #[test]
-    fn dropped_and_oversized_datagrams_do_not_affect_others() {
+    fn dropped_and_large_datagrams_do_not_affect_others() {
         let (server, client) = pair();
         client.send(b"drop").unwrap();
-        client.send(&[7; RECEIVE_BYTES + 1]).unwrap();
+        client.send(&vec![7; 65_000]).unwrap();
         client.send(b"keep").unwrap();
         let dropped = echo(&server, 3, |query, reply| {
-            assert!(query.len() <= RECEIVE_BYTES);
-            reply.get_mut(..query.len()).filter(|_| query.len() < RECEIVE_BYTES)?.copy_from_slice(query);
+            assert!([4, 65_000].contains(&query.len()));
+            reply.get_mut(..query.len())?.copy_from_slice(query);
             (query != b"drop").then_some(query.len())
         });
         assert_eq!(dropped, 2);

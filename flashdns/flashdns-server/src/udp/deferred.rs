@@ -17,6 +17,9 @@ use crate::{
 };
 
 const QUEUED_MAX: usize = 1024;
+/// A message larger than this is dropped unless the queue is nearly empty, which bounds the queue's memory.
+const SMALL_BYTES_MAX: usize = 4096;
+const QUEUED_BEFORE_LARGE_MAX: usize = 32;
 const CONCURRENT_MAX: usize = 256;
 
 #[derive(Debug)]
@@ -47,6 +50,9 @@ impl Queue {
 
     /// Returns whether the message was queued.
     pub(super) fn push(&self, bound: &Arc<BoundSocket>, source: Source<'_>, message: &[u8]) -> bool {
+        if message.len() > SMALL_BYTES_MAX && QUEUED_MAX - self.0.capacity() > QUEUED_BEFORE_LARGE_MAX {
+            return false;
+        }
         let Ok(permit) = self.0.try_reserve() else { return false };
         permit.send(Datagram {
             bound: Arc::clone(bound),

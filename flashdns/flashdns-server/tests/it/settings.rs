@@ -94,7 +94,7 @@ async fn keys_are_validated_hidden_and_deleted_with_their_zone() {
         [v1::TsigKey { secret: String::new(), ..key }]
     );
     node.zones()
-        .delete_zone(node.admin(v1::DeleteZoneRequest { name: ZONE.into(), expected_version: 0 }))
+        .delete_zone(node.admin(v1::DeleteZoneRequest { name: ZONE.into(), ..Default::default() }))
         .await
         .unwrap();
     node.create_zone(ZONE).await;

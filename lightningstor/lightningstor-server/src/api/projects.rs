@@ -101,6 +101,8 @@ impl Projects for Api {
         };
         result.map_err(|error| commit_status(&error))?;
         if !is_trial {
+            let result = self.objects.commits.project_quotas.delete(&id).await;
+            result.map_err(|error| store_status(&error))?;
             // A closed project has no buckets, so its webhooks have no subscriptions.
             let webhooks = self.objects.store.scan(&keys::webhooks(&id), 0, None).await;
             for webhook in webhooks.map_err(|error| store_status(&error))?.records {

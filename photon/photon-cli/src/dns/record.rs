@@ -44,6 +44,9 @@ pub(crate) enum Command {
         /// Comment for the change log.
         #[arg(long, default_value = "")]
         comment: String,
+        /// Delete it even if it has an owner, which may write it again. Operators only.
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -81,11 +84,20 @@ struct RecordSetRow {
     ttl_s: u32,
     data: Vec<String>,
     version: u64,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    owner: String,
 }
 
 impl From<v1::RecordSet> for RecordSetRow {
     fn from(set: v1::RecordSet) -> Self {
-        Self { name: set.name, r#type: set.r#type, ttl_s: set.ttl_s, data: set.data, version: set.version }
+        Self {
+            name: set.name,
+            r#type: set.r#type,
+            ttl_s: set.ttl_s,
+            data: set.data,
+            version: set.version,
+            owner: set.owner,
+        }
     }
 }
 
@@ -93,11 +105,13 @@ impl Row for RecordSetRow {
     const COLUMNS: &'static [&'static str] = &["NAME", "TYPE", "TTL (S)", "DATA", "VERSION"];
 
     fn cells(&self) -> Vec<String> {
+        let owner = (!self.owner.is_empty()).then(|| format!("; managed by {}", self.owner));
+        let lines: Vec<&str> = self.data.iter().chain(&owner).map(String::as_str).collect();
         vec![
             self.name.clone(),
             self.r#type.clone(),
             self.ttl_s.to_string(),
-            self.data.join("\n"),
+            lines.join("\n"),
             self.version.to_string(),
         ]
     }
@@ -112,8 +126,8 @@ pub(super) async fn run(command: Command, client: FlashDns, output: Output) -> R
         }
         Command::List { zone } => list(&client, &zone, output).await,
         Command::Show(target) => show(&client, &target, output).await,
-        Command::Delete { target, if_version, comment } => {
-            delete(&client, &target, if_version, comment).await
+        Command::Delete { target, if_version, comment, force } => {
+            delete(&client, &target, if_version, comment, force).await
         }
     }
 }
@@ -133,12 +147,14 @@ async fn commit(
     zone: &str,
     change: v1::RecordSetChange,
     comment: String,
+    force: bool,
 ) -> Result<v1::ChangeRecordSetsResponse> {
     let error_context = format!("{} {} was not changed", qualify_in_zone(&change.name, zone), change.r#type);
     let request = v1::ChangeRecordSetsRequest {
         zone: absolute(zone),
         changes: vec![change],
         comment,
+        force,
         ..Default::default()
     };
     let response = client.record_sets().change_record_sets(client.request(request)).await;
@@ -157,15 +173,21 @@ async fn write(
     update.ttl_s = set.ttl_s.unwrap_or_default();
     update.exact_ttl_s = set.ttl_s;
     update.keep_ttl = set.ttl_s.is_none();
-    let response = commit(client, &set.target.zone, update, set.comment).await?;
+    let response = commit(client, &set.target.zone, update, set.comment, false).await?;
     display::print_notes(&response.notes);
     Ok(output.rows(&response.record_sets.into_iter().map(RecordSetRow::from).collect::<Vec<_>>())?)
 }
 
-async fn delete(client: &FlashDns, target: &RecordSetRef, if_version: u64, comment: String) -> Result<()> {
+async fn delete(
+    client: &FlashDns,
+    target: &RecordSetRef,
+    if_version: u64,
+    comment: String,
+    force: bool,
+) -> Result<()> {
     let deletion = new_change(target, Precondition::Present, if_version);
     let message = format!("deleted {} {}", qualify_in_zone(&deletion.name, &target.zone), deletion.r#type);
-    commit(client, &target.zone, deletion, comment).await?;
+    commit(client, &target.zone, deletion, comment, force).await?;
     Ok(report(&message)?)
 }
 

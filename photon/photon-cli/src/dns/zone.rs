@@ -80,6 +80,9 @@ pub(crate) enum Command {
         /// Skip confirmation.
         #[arg(long)]
         yes: bool,
+        /// Delete it even if a load balancer or floating IP has its name in it. Operators only.
+        #[arg(long)]
+        force: bool,
         /// Only if the zone is still at this version.
         #[arg(long, default_value_t = 0)]
         if_version: u64,
@@ -277,7 +280,9 @@ pub(super) async fn run(command: Command, client: FlashDns, output: Output, time
         Command::Update { zone, soa, if_version, comment } => {
             update(&client, &zone, soa, if_version, comment, output).await
         }
-        Command::Delete { zone, yes, if_version } => delete(&client, &zone, yes, if_version).await,
+        Command::Delete { zone, yes, force, if_version } => {
+            delete(&client, &zone, yes, force, if_version).await
+        }
         Command::Import(import) => {
             let response = import::run(import, &client, timeout).await?;
             display::print_notes(&response.notes);
@@ -358,14 +363,14 @@ async fn update(
     print_zone(response.with_context(|| format!("zone {zone} was not updated"))?, output)
 }
 
-async fn delete(client: &FlashDns, zone: &str, yes: bool, if_version: u64) -> Result<()> {
+async fn delete(client: &FlashDns, zone: &str, yes: bool, force: bool, if_version: u64) -> Result<()> {
     if !yes && display::is_interactive() {
         let v1::Zone { name, record_sets, .. } = get(client, zone).await?.into_inner();
         if !display::prompt_yes_no(&format!("{name} has {record_sets} record sets. Delete it?"))? {
             return Err(Misuse(format!("{name} was not deleted; answer y, or pass --yes")).into());
         }
     }
-    let request = v1::DeleteZoneRequest { name: absolute(zone), expected_version: if_version };
+    let request = v1::DeleteZoneRequest { name: absolute(zone), expected_version: if_version, force };
     let response = client.zones().delete_zone(client.request(request)).await;
     response.with_context(|| format!("zone {zone} was not deleted"))?;
     Ok(report(&format!("deleted {}", absolute(zone)))?)

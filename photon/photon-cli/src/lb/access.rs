@@ -1,20 +1,20 @@
 //! `photon lb access`: rules that protect hosts and paths by client address, basic auth or forward auth.
 //!
-//! A rule belongs to a listener. Given a site or a load balancer, a command acts on all its HTTP and HTTPS
-//! listeners.
+//! A rule belongs to a site or to a listener. Given a load balancer that is no site, a command acts on each of
+//! its HTTP and HTTPS listeners.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use anyhow::Result;
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use fiberlb_proto::v1::{
-    AccessHeaders, AccessHosts, AccessPaths, AccessRule, AccessRuleSpec, Cidrs, CreateAccessRuleRequest,
-    DeleteAccessRuleRequest, GetListenerRequest, ListAccessRulesRequest, Listener, ListenerProtocol,
-    UpdateAccessRuleRequest, access_rules_client::AccessRulesClient,
+    AccessHeaders, AccessHosts, AccessMethods, AccessPaths, AccessRule, AccessRuleSpec, Cidrs,
+    CreateAccessRuleRequest, DeleteAccessRuleRequest, GetListenerRequest, ListAccessRulesRequest, Listener,
+    ListenerProtocol, UpdateAccessRuleRequest, access_rules_client::AccessRulesClient,
 };
 use photon_runtime::{
     operator::{NonInteractive, confirm},
-    output::Row,
+    output::{Row, remark},
 };
 use serde::Serialize;
 use tonic::{Code, Status};
@@ -88,6 +88,9 @@ pub(super) struct Settings {
     /// Do not cover this path and those below it. Repeatable.
     #[arg(long = "except-path", value_name = "PATH", value_delimiter = ',')]
     except_paths: Vec<String>,
+    /// Do not cover this request method, e.g. OPTIONS for browsers' preflights. Repeatable.
+    #[arg(long = "except-method", value_name = "METHOD", value_delimiter = ',')]
+    except_methods: Vec<String>,
     /// Allow only clients in this CIDR. Repeatable.
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     allow: Vec<String>,
@@ -100,7 +103,7 @@ pub(super) struct Settings {
     /// Send the basic auth user to members in this header.
     #[arg(long, value_name = "NAME")]
     user_header: Option<String>,
-    /// Ask an auth server in this pool about each request. The pool belongs to the same load balancer.
+    /// Ask an auth server in this pool about each request. It can be any HTTP pool of the project.
     #[arg(long, value_name = "POOL")]
     forward_auth: Option<String>,
     /// Path at which the auth server is asked. Default: /.
@@ -122,6 +125,7 @@ impl Settings {
             hosts: replacement(&self.hosts).map(|hosts| AccessHosts { hosts }),
             paths: paths(&self.paths),
             except_paths: paths(&self.except_paths),
+            except_methods: replacement(&self.except_methods).map(|methods| AccessMethods { methods }),
             allowed_cidrs: cidrs(&self.allow),
             denied_cidrs: cidrs(&self.deny),
             no_login_cidrs: cidrs(&self.no_login_from),
@@ -145,6 +149,8 @@ struct RuleRow {
     hosts: Vec<String>,
     paths: Vec<String>,
     except_paths: Vec<String>,
+    except_methods: Vec<String>,
+    whole_site: bool,
     allowed_cidrs: Vec<String>,
     denied_cidrs: Vec<String>,
     no_login_cidrs: Vec<String>,
@@ -172,6 +178,8 @@ impl RuleRow {
             hosts: rule.hosts,
             paths: rule.paths,
             except_paths: rule.except_paths,
+            except_methods: rule.except_methods,
+            whole_site: rule.whole_site,
             allowed_cidrs: rule.allowed_cidrs,
             denied_cidrs: rule.denied_cidrs,
             no_login_cidrs: rule.no_login_cidrs,
@@ -209,7 +217,7 @@ impl Row for RuleRow {
             self.name.clone(),
             self.listener_name.clone(),
             or_all(&self.hosts),
-            or_all(&self.paths) + &except(&self.except_paths),
+            or_all(&self.paths) + &except(&[&self.except_paths[..], &self.except_methods].concat()),
             or_all(&self.allowed_cidrs) + &except(&self.denied_cidrs),
             login + &except(&self.no_login_cidrs),
         ]
@@ -262,6 +270,35 @@ async fn list(listeners: &[Listener], session: &Session) -> Result<Vec<AccessRul
     Ok(rules)
 }
 
+/// Names the rules that protect other listeners of a new listener's load balancer, but not the new one.
+pub(super) async fn report_missing_rules(new: &Listener, session: &Session) {
+    // The listener exists, so failing to add a remark must not fail the command.
+    let Ok(listeners) = resolve_listeners(&new.load_balancer_id, session).await else { return };
+    let Ok(rules) = list(&listeners, session).await else { return };
+    let mut missing: BTreeSet<&str> = rules.iter().map(|rule| rule.name.as_str()).collect();
+    for rule in rules.iter().filter(|rule| rule.listener_id == new.id) {
+        missing.remove(rule.name.as_str());
+    }
+    let listener = name_or_id(&new.name, &new.id);
+    for name in missing {
+        remark(&format!(
+            "access rule {name} protects other listeners of the load balancer, but not {listener}"
+        ));
+    }
+}
+
+/// Whether the user named a site or a load balancer, and not one of its listeners.
+fn names_balancer(target: &str, listeners: &[Listener]) -> bool {
+    !matches!(listeners, [only] if only.name == target || only.id.eq_ignore_ascii_case(target))
+}
+
+/// Lists the listeners' rules that have this name.
+async fn copies(name: &str, listeners: &[Listener], session: &Session) -> Result<Vec<AccessRule>> {
+    let mut rules = list(listeners, session).await?;
+    rules.retain(|rule| rule.name == name);
+    Ok(rules)
+}
+
 /// The rules with this name. There is at least one.
 async fn find(
     RuleRef { target, name }: &RuleRef,
@@ -269,8 +306,11 @@ async fn find(
     write_options: &WriteOptions,
     session: &Session,
 ) -> Result<Vec<AccessRule>> {
-    let mut rules = list(listeners, session).await?;
-    rules.retain(|rule| rule.name == *name);
+    let mut rules = copies(name, listeners, session).await?;
+    // One request changes a site's rule on all its listeners.
+    if rules.iter().all(|rule| rule.whole_site) {
+        rules.truncate(1);
+    }
     if rules.is_empty() {
         let hint = session.command(&["access", "list", target]);
         return Err(Status::not_found(format!("{target} has no access rule {name}; see: {hint}")).into());
@@ -291,12 +331,17 @@ async fn create(rule: RuleRef, spec: AccessRuleSpec, wait: &Wait, session: &Sess
             listener: listener.id.clone(),
             name: rule.name.clone(),
             spec: Some(spec.clone()),
+            whole_site: names_balancer(&rule.target, &listeners),
         };
         let response = client.create_access_rule(session.request(request)).await;
         let created = check_response(response, || {
             let listener = name_or_id(&listener.name, &listener.id);
             format!("rule {} was not added to {listener}{}", rule.name, partial_success_note(rules.len()))
         })?;
+        if created.whole_site {
+            rules = copies(&rule.name, &listeners, session).await?;
+            break;
+        }
         rules.push(created);
     }
     show_when_applied(rules, &listeners, wait, session).await
@@ -319,6 +364,7 @@ async fn update(
             name: rule.name.clone(),
             spec: Some(spec.clone()),
             expected_version: write_options.if_version,
+            whole_site: names_balancer(&rule.target, &listeners),
         };
         let response = client.update_access_rule(session.request(request)).await;
         let error_context =
@@ -330,11 +376,15 @@ async fn update(
         report_dropped("--host", &before.hosts, &after.hosts);
         report_dropped("--path", &before.paths, &after.paths);
         report_dropped("--except-path", &before.except_paths, &after.except_paths);
+        report_dropped("--except-method", &before.except_methods, &after.except_methods);
         report_dropped("--allow", &before.allowed_cidrs, &after.allowed_cidrs);
         report_dropped("--deny", &before.denied_cidrs, &after.denied_cidrs);
         report_dropped("--no-login-from", &before.no_login_cidrs, &after.no_login_cidrs);
         report_dropped("--htpasswd", &before.users, &after.users);
         report_dropped("--auth-header", &before.auth_headers, &after.auth_headers);
+    }
+    if rules.iter().any(|rule| rule.whole_site) {
+        rules = copies(&rule.name, &listeners, session).await?;
     }
     show_when_applied(rules, &listeners, &write_options.wait, session).await
 }
@@ -351,6 +401,7 @@ async fn delete(rule: RuleRef, yes: bool, write_options: &WriteOptions, session:
             listener: found.listener_id,
             name: name.clone(),
             expected_version: write_options.if_version,
+            whole_site: names_balancer(&rule.target, &listeners),
         };
         let response = client.delete_access_rule(session.request(request)).await;
         let error_context = || format!("rule {name} was not deleted{}", partial_success_note(count));
@@ -375,10 +426,7 @@ async fn show_when_applied(
 
 async fn show(rules: Vec<AccessRule>, listeners: &[Listener], session: &Session) -> Result<()> {
     let has_pools = rules.iter().any(|rule| !rule.auth_pool_id.is_empty());
-    let pools = match listeners.first() {
-        Some(listener) if has_pools => pool::list_all(session, &listener.load_balancer_id).await?,
-        _ => Vec::new(),
-    };
+    let pools = if has_pools { pool::list_all(session, "").await? } else { Vec::new() };
     let row = |rule: AccessRule| {
         let listener = listeners.iter().find(|listener| listener.id == rule.listener_id);
         let listener_name = name_or_id(listener.map_or("", |listener| &listener.name), &rule.listener_id);

@@ -27,6 +27,7 @@ pub(super) struct AcmeRow {
     failure: String,
     challenge: &'static str,
     dns_alias: String,
+    pub(super) directory: String,
 }
 
 /// How the CA validates the host names.
@@ -57,6 +58,7 @@ impl From<Acme> for AcmeRow {
         Self {
             challenge: acme.challenge().as_str_name().trim_start_matches("ACME_CHALLENGE_"),
             dns_alias: acme.dns_alias,
+            directory: acme.directory,
             dns_names: acme.dns_names,
             placeholder: acme.placeholder,
             next_order_unix_ms: acme.next_order_unix_ms,
@@ -213,6 +215,7 @@ mod tests {
                 failure: failure.to_owned(),
                 challenge: "",
                 dns_alias: String::new(),
+                directory: String::new(),
             };
             row.renewal(now)
         };

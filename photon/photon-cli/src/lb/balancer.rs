@@ -64,7 +64,8 @@ pub(super) struct Create {
     /// Allocate an address in this `photon net` subnet, reachable by its guests: --address, or any free one.
     #[arg(long, value_name = "SUBNET", conflicts_with = "address_pool")]
     subnet: Option<String>,
-    /// Name in a `photon dns` zone; its records track the load balancer's addresses. Operators only.
+    /// Name in a `photon dns` zone; its records track the load balancer's addresses. Only operators can use
+    /// another project's zone.
     #[arg(long, value_name = "NAME")]
     dns_name: Option<String>,
     /// Backend protocol. Default: udp for UDP ports, tcp if all other ports are TCP, otherwise http.
@@ -98,7 +99,7 @@ pub(super) struct Update {
     /// Load balancer name or ID.
     balancer: String,
     /// Name in a `photon dns` zone; its records track the load balancer's addresses. An empty string clears
-    /// it. Operators only.
+    /// it. Only operators can use another project's zone.
     #[arg(long, value_name = "NAME")]
     dns_name: Option<String>,
     #[command(flatten)]
@@ -214,6 +215,7 @@ pub(super) async fn submit(
 ) -> Result<()> {
     let name = spec.name().to_owned();
     let project = session.project();
+    let has_dns_names = spec.site.as_ref().is_some_and(|site| site.dns_names.is_some());
     let spec = Some(spec);
     let request = CreateLoadBalancerRequest { project, spec, no_wait: wait.no_wait };
     let response = session.client.load_balancers().create_load_balancer(session.request(request)).await;
@@ -222,6 +224,11 @@ pub(super) async fn submit(
     });
     let hint = if has_certificate { "; to use the existing certificate: --certificate NAME" } else { "" };
     let balancer = check_response(response, || format!("load balancer {name} was not created{hint}"))?;
+    if has_dns_names && balancer.site.is_none() {
+        let reason =
+            "its DNS names need a newer FiberLB; upgrade all nodes, then use `photon lb site update`";
+        return Err(NotApplied(format!("site {name} was created, but {reason}")).into());
+    }
     if wait.no_wait {
         return show::run(&balancer.id, session).await;
     }

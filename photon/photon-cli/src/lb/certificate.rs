@@ -169,7 +169,8 @@ impl From<Certificate> for CertificateRow {
 }
 
 impl Row for CertificateRow {
-    const COLUMNS: &'static [&'static str] = &["CERTIFICATE", "HOSTS", "EXPIRES", "RENEWAL", "DESCRIPTION"];
+    const COLUMNS: &'static [&'static str] =
+        &["CERTIFICATE", "HOSTS", "EXPIRES", "RENEWAL", "DESCRIPTION", "ACME CA"];
 
     fn cells(&self) -> Vec<String> {
         let expires = OffsetDateTime::from_unix_timestamp(self.not_after_unix_ms / 1_000);
@@ -183,6 +184,11 @@ impl Row for CertificateRow {
             expires.map(|expires| expires.date().to_string()).unwrap_or_default(),
             renewal.unwrap_or_default(),
             self.description.clone(),
+            self.acme
+                .as_ref()
+                .and_then(|acme| acme.directory.split('/').nth(2))
+                .unwrap_or_default()
+                .to_owned(),
         ]
     }
 }

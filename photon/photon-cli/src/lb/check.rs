@@ -3,6 +3,8 @@
 use clap::Args;
 use fiberlb_proto::v1::{HealthMonitorSpec, HealthMonitorType};
 
+use super::transport::BackendProtocol;
+
 /// The value of `--check`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Check {
@@ -53,6 +55,11 @@ pub(super) struct CheckArgs {
 }
 
 impl CheckArgs {
+    /// The protocol of members that answer this check, if it is not the default one.
+    pub(super) fn implied_protocol(&self) -> Option<BackendProtocol> {
+        matches!(self.check, Some(Check::Grpc)).then_some(BackendProtocol::H2)
+    }
+
     /// Builds the spec. Omitted options get their defaults in a new pool and keep their values in an existing
     /// one.
     pub(super) fn spec(self) -> HealthMonitorSpec {

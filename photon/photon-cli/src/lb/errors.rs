@@ -18,10 +18,12 @@ pub(super) const TRANSLATION: Translation = Translation {
 };
 
 /// Maps each API field to the corresponding CLI option or argument.
-const FIELDS: [(&str, &str); 84] = [
+const FIELDS: [(&str, &str); 86] = [
     ("hosts", "--host"),
     ("paths", "--path"),
     ("except_paths", "--except-path"),
+    ("except_methods", "--except-method"),
+    ("dns_names", "--dns-name"),
     ("denied_cidrs", "--deny"),
     ("no_login_cidrs", "--no-login-from"),
     ("htpasswd", "--htpasswd"),

@@ -218,7 +218,7 @@ pub(super) fn read_text(path: &Path) -> Result<String> {
 
 /// Whether an argument is a file path rather than a certificate name. Only its spelling counts, not whether
 /// the file exists.
-fn looks_like_path(text: &str) -> bool {
+pub(super) fn looks_like_path(text: &str) -> bool {
     let extension = Path::new(text).extension().and_then(|extension| extension.to_str());
     text.contains('/')
         || extension

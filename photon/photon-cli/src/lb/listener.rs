@@ -243,6 +243,7 @@ async fn create(args: Create, session: &Session) -> Result<()> {
     session.wait_until_applied(listener.version, &wait).await?;
     let balancer = listener.load_balancer_id.clone();
     let id = listener.id.clone();
+    super::access::report_missing_rules(&listener, session).await;
     show(listener, session).await?;
     if wait.no_wait { Ok(()) } else { session.ensure_listener_served(&balancer, &id).await }
 }

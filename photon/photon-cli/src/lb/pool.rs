@@ -84,6 +84,9 @@ pub(super) struct Create {
 pub(super) struct Update {
     /// Pool name or ID.
     pool: String,
+    /// Backend protocol. It can change only between http and h2.
+    #[arg(long, value_enum, ignore_case = true, hide_possible_values = true)]
+    protocol: Option<BackendProtocol>,
     /// Balancing algorithm.
     #[arg(long, value_enum, ignore_case = true)]
     algorithm: Option<Algorithm>,
@@ -196,12 +199,13 @@ pub(super) async fn list_all(session: &Session, balancer: &str) -> Result<Vec<Po
 }
 
 async fn update(args: Update, session: &Session) -> Result<()> {
-    let Update { pool, algorithm, persistence, check, proxy_protocol, tls, change } = args;
+    let Update { pool, protocol, algorithm, persistence, check, proxy_protocol, tls, change } = args;
     let Change { naming: NameArgs { name, description }, state, write_options } = change;
     let spec = PoolSpec {
         name,
         description,
         admin_state_up: state.map(State::admin_state_up),
+        protocol: BackendProtocol::to_proto(protocol),
         lb_algorithm: Algorithm::to_proto(algorithm),
         fail_open: check.fail_open,
         close_on_down: check.close_on_down,

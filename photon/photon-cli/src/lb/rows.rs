@@ -30,10 +30,19 @@ pub(super) struct BalancerRow {
     pub(super) vip_address: String,
     vip_subnet_id: String,
     dns_name: String,
+    site: Option<SiteFields>,
     version: u64,
     created_unix_ms: i64,
     updated_unix_ms: i64,
     updated_by: String,
+}
+
+#[derive(Debug, Serialize)]
+struct SiteFields {
+    host_names: Vec<String>,
+    certificate_id: String,
+    dns_names: Vec<String>,
+    access_rules: Vec<String>,
 }
 
 impl From<LoadBalancer> for BalancerRow {
@@ -48,6 +57,12 @@ impl From<LoadBalancer> for BalancerRow {
             vip_address: balancer.vip_address,
             vip_subnet_id: balancer.vip_subnet_id,
             dns_name: balancer.dns_name,
+            site: balancer.site.map(|site| SiteFields {
+                host_names: site.host_names,
+                certificate_id: site.certificate_id,
+                dns_names: site.dns_names,
+                access_rules: site.access_rules,
+            }),
             version: balancer.version,
             created_unix_ms: balancer.created_unix_ms,
             updated_unix_ms: balancer.updated_unix_ms,

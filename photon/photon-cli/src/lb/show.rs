@@ -9,7 +9,7 @@ use fiberlb_proto::v1::{
 };
 use photon_runtime::{
     operator::with_progress,
-    output::{Output, Row, line},
+    output::{Output, Row, line, remark},
 };
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -38,6 +38,7 @@ pub(super) struct BalancerView {
     listeners: Vec<ListenerView>,
     pools: Vec<PoolView>,
     machines: Vec<NodeView>,
+    problems: Vec<String>,
     /// The value of `--project`, for suggested commands.
     #[serde(skip)]
     project: String,
@@ -114,6 +115,7 @@ impl From<GetLoadBalancerStatusResponse> for BalancerView {
             listeners: status.listeners.into_iter().map(listener).collect(),
             pools: status.pools.into_iter().map(pool).collect(),
             machines: status.machines.into_iter().map(node).collect(),
+            problems: status.problems,
             project: String::new(),
         }
     }
@@ -123,8 +125,16 @@ impl BalancerView {
     /// Prints one table row per distinct status of each listener and member, or the whole view as JSON.
     pub(super) fn print(&self, output: Output) -> Result<()> {
         match output {
-            Output::Json => Ok(line(&serde_json::to_string_pretty(self)?)?),
-            Output::Table => Ok(output.rows(&self.table())?),
+            Output::Json => line(&serde_json::to_string_pretty(self)?)?,
+            Output::Table => output.rows(&self.table())?,
+        }
+        self.report_problems();
+        Ok(())
+    }
+
+    fn report_problems(&self) {
+        for problem in &self.problems {
+            remark(problem);
         }
     }
 
@@ -258,7 +268,9 @@ impl Session {
 
     /// Fails with [`NotApplied`] if some node does not serve the listener. Both arguments are IDs.
     pub(super) async fn ensure_listener_served(&self, balancer: &str, listener: &str) -> Result<()> {
-        let unserved_reason = self.status(balancer).await?.unserved_reason_for(|row| row.id == listener);
+        let status = self.status(balancer).await?;
+        status.report_problems();
+        let unserved_reason = status.unserved_reason_for(|row| row.id == listener);
         unserved_reason
             .map_or(Ok(()), |reason| Err(NotApplied(format!("the change was saved, but {reason}")).into()))
     }
@@ -269,7 +281,9 @@ impl Session {
         if wait.no_wait {
             return Ok(());
         }
-        let reason = self.status(balancer).await?.outdated_reason();
+        let status = self.status(balancer).await?;
+        status.report_problems();
+        let reason = status.outdated_reason();
         reason.map_or(Ok(()), |reason| Err(NotApplied(format!("the change was saved, but {reason}")).into()))
     }
 
@@ -333,6 +347,7 @@ mod tests {
             listeners: vec![ListenerStatus { listener: Some(listener), findings: listener_findings }],
             pools: vec![PoolStatus { pool: Some(pool), members: vec![member] }],
             machines: nodes.iter().map(node).collect(),
+            problems: Vec::new(),
         })
     }
 

@@ -1,15 +1,15 @@
 //! `photon lb site`: HTTPS sites on shared ports.
 //!
-//! A site is an ordinary load balancer whose listeners have host names, so all other `photon lb` commands
-//! work on it.
+//! A site is a load balancer whose listeners share their host names, certificate and access rules, so all
+//! other `photon lb` commands work on it.
 
 use std::{collections::BTreeSet, net::IpAddr, path::PathBuf};
 
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use fiberlb_proto::v1::{
-    CompareType, DeleteCertificateRequest, DeleteLoadBalancerRequest, LoadBalancerSpec, PolicyRule,
-    PolicyRules, PolicySpec, PoolSpec, RuleType,
+    CompareType, DeleteCertificateRequest, DeleteLoadBalancerRequest, GetCertificateRequest, HostNames,
+    LoadBalancerSpec, PolicyRule, PolicyRules, PolicySpec, PoolSpec, RuleType, SiteSpec,
 };
 use photon_runtime::{
     operator::{NonInteractive, confirm},
@@ -27,13 +27,17 @@ use super::{
     check_response,
     client_options::WebOptions,
     https::Identity,
-    listener, name_or_id,
+    listener,
+    lists::replacement,
+    name_or_id,
     parse::{self, Port},
     target::{self, Target},
     tls::PoolTlsArgs,
-    transport,
+    transport::{self, BackendProtocol},
 };
 use crate::outcome::report;
+
+mod update;
 
 /// The description that marks a certificate for deletion with its last site.
 const SITE_CERTIFICATE: &str = "created with a site";
@@ -45,6 +49,14 @@ pub(super) enum SiteCommand {
     Add(Box<Add>),
     /// List sites.
     List,
+    /// Change a site's host names, certificate or DNS names on all its listeners.
+    Update(update::Update),
+    /// Make a load balancer with host names a site, so that new listeners get its names and access rules.
+    Adopt {
+        /// Load balancer name or ID.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        site: String,
+    },
     /// Delete a site and the certificate that was created with it. Asks for confirmation on a terminal.
     #[command(alias = "delete")]
     Remove {
@@ -78,6 +90,12 @@ pub(super) struct Add {
     key: Option<PathBuf>,
     #[command(flatten)]
     challenge: ChallengeArgs,
+    /// Name in a `photon dns` zone of the project that resolves to the site. Repeatable or comma-separated.
+    #[arg(long = "dns-name", value_name = "NAME", value_delimiter = ',')]
+    dns_names: Vec<String>,
+    /// Backend protocol: http, or h2 for gRPC servers. Default: h2 with `--check grpc`, otherwise http.
+    #[arg(long, value_enum, ignore_case = true, hide_possible_values = true)]
+    protocol: Option<BackendProtocol>,
     /// Do not listen on port 80.
     #[arg(long)]
     https_only: bool,
@@ -127,6 +145,8 @@ pub(super) async fn run(command: SiteCommand, session: &Session) -> Result<()> {
     match command {
         SiteCommand::Add(options) => add(*options, session).await,
         SiteCommand::List => list(session).await,
+        SiteCommand::Update(options) => update::run(options, session).await,
+        SiteCommand::Adopt { site } => update::adopt(&site, session).await,
         SiteCommand::Remove { site, yes, wait } => remove(&site, yes, &wait, session).await,
     }
 }
@@ -145,6 +165,11 @@ async fn add(options: Add, session: &Session) -> Result<()> {
     if let Some(certificate) = &mut certificate {
         certificate.description = Some(SITE_CERTIFICATE.to_owned());
     }
+    let site = SiteSpec {
+        host_names: Some(HostNames { names: options.hosts.clone() }),
+        certificate: listeners.iter().find_map(|listener| listener.default_certificate.clone()),
+        dns_names: replacement(&options.dns_names).map(|names| HostNames { names }),
+    };
     let web = WebOptions {
         hosts: options.hosts,
         replace_forwarded_headers: Some(true),
@@ -160,6 +185,7 @@ async fn add(options: Add, session: &Session) -> Result<()> {
     }
     let pool = PoolSpec {
         name: Some(name.clone()),
+        protocol: BackendProtocol::to_proto(options.protocol.or_else(|| options.check.implied_protocol())),
         fail_open: options.check.fail_open,
         close_on_down: options.check.close_on_down,
         health_monitor: Some(options.check.spec()),
@@ -169,6 +195,7 @@ async fn add(options: Add, session: &Session) -> Result<()> {
     let spec = LoadBalancerSpec {
         name: Some(name),
         vip_address: options.address.map(|address| address.to_string()),
+        site: Some(site),
         listeners,
         pools: vec![pool],
         certificates: certificate.into_iter().collect(),
@@ -234,15 +261,23 @@ async fn remove(site: &str, yes: bool, wait: &Wait, session: &Session) -> Result
     let certificates: BTreeSet<String> =
         listeners.into_iter().map(|listener| listener.default_certificate_id).collect();
     for id in certificates.into_iter().filter(|id| !id.is_empty()) {
-        let certificate = session.certificate(&id).await?;
+        // The server deletes the certificate itself, unless the site was never adopted.
+        let request = GetCertificateRequest { project: session.project(), certificate: id.clone() };
+        let response = session.client.certificates().get_certificate(session.request(request)).await;
+        if response.as_ref().is_err_and(|status| status.code() == Code::NotFound) {
+            continue;
+        }
+        let certificate = check_response(response, || format!("certificate {id} cannot be shown"))?;
         if certificate.description != SITE_CERTIFICATE {
             continue;
         }
         let request =
             DeleteCertificateRequest { project: session.project(), certificate: id, expected_version: 0 };
         let response = session.client.certificates().delete_certificate(session.request(request)).await;
-        let is_in_use = response.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition);
-        if !is_in_use {
+        let is_in_use_or_gone = response
+            .as_ref()
+            .is_err_and(|status| matches!(status.code(), Code::FailedPrecondition | Code::NotFound));
+        if !is_in_use_or_gone {
             let error_context =
                 || format!("site {site} was deleted, but not its certificate {}", certificate.name);
             version = check_response(response, error_context)?.version;

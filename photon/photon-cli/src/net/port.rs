@@ -46,6 +46,9 @@ pub(super) enum PortCommand {
         /// Skip confirmation.
         #[arg(long)]
         yes: bool,
+        /// Delete it even if an instance or a load balancer has it, which breaks that. Operators only.
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         write_options: WriteOptions,
     },
@@ -164,11 +167,11 @@ pub(super) async fn run(command: PortCommand, session: &Session) -> Result<()> {
         }
         PortCommand::Show { port } => show::port(&port, session).await,
         PortCommand::Update(args) => update(args, session).await,
-        PortCommand::Delete { port, yes, write_options } => {
+        PortCommand::Delete { port, yes, force, write_options } => {
             confirm(&format!("This deletes port {port}."), yes, NonInteractive::Done)?;
             let project = session.project();
             let expected_version = write_options.if_version;
-            let request = DeletePortRequest { project, port: port.clone(), expected_version };
+            let request = DeletePortRequest { project, port: port.clone(), expected_version, force };
             let response = session.client.ports().delete_port(session.request(request)).await;
             let response = check_response(response, || format!("port {port} was not deleted"))?;
             session.wait_until_applied(response.version, &write_options.wait).await?;

@@ -18,10 +18,13 @@ pub(super) enum GroupCommand {
     Create(Create),
     /// List groups.
     List,
-    /// Delete a group that has no instances.
+    /// Delete a group that has no instances, and that no load balancer follows.
     Delete {
         /// Group name or ID.
         group: String,
+        /// Delete it even if a load balancer's pool follows it. Operators only.
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -71,6 +74,7 @@ struct GroupRow {
     /// The instances' names, for table output.
     #[serde(skip)]
     instances: String,
+    used_by: Vec<String>,
     created_unix_ms: i64,
 }
 
@@ -85,13 +89,14 @@ impl GroupRow {
             name: group.name,
             is_soft: group.is_soft,
             instance_ids: group.instance_ids,
+            used_by: group.used_by,
             created_unix_ms: group.created_unix_ms,
         }
     }
 }
 
 impl Row for GroupRow {
-    const COLUMNS: &'static [&'static str] = &["GROUP", "RULE", "PLACE", "INSTANCES"];
+    const COLUMNS: &'static [&'static str] = &["GROUP", "RULE", "PLACE", "INSTANCES", "USED BY"];
 
     fn cells(&self) -> Vec<String> {
         let soft = if self.is_soft { ", if possible" } else { "" };
@@ -102,6 +107,7 @@ impl Row for GroupRow {
             format!("{}{soft}", self.rule.to_ascii_lowercase()),
             place.to_ascii_lowercase(),
             self.instances.clone(),
+            self.used_by.join(", "),
         ]
     }
 }
@@ -134,8 +140,8 @@ pub(super) async fn run(command: GroupCommand, session: &Session) -> Result<()> 
             let groups = list_all(session).await?.into_iter().map(|group| GroupRow::new(group, &instances));
             Ok(session.output.rows(&groups.collect::<Vec<_>>())?)
         }
-        GroupCommand::Delete { group } => {
-            let request = DeleteGroupRequest { project: session.project(), group: group.clone() };
+        GroupCommand::Delete { group, force } => {
+            let request = DeleteGroupRequest { project: session.project(), group: group.clone(), force };
             let response = session.client.groups().delete_group(session.request(request)).await;
             check_response(response, || format!("group {group} was not deleted"))?;
             Ok(report(&format!("deleted {group}"))?)
@@ -170,11 +176,12 @@ mod tests {
             place: GroupPlace::Zone.into(),
             is_soft: true,
             instance_ids: vec!["i".to_owned(), "j".to_owned()],
+            used_by: vec!["pool shop".to_owned()],
             ..Group::default()
         };
         let instances = [("i".to_owned(), "web-1".to_owned())].into_iter().collect();
         let row = GroupRow::new(group, &instances);
-        assert_eq!(row.cells(), ["web", "apart, if possible", "zone", "web-1, j"]);
+        assert_eq!(row.cells(), ["web", "apart, if possible", "zone", "web-1, j", "pool shop"]);
         assert_eq!(serde_json::to_value(&row).unwrap()["rule"], "APART");
     }
 }

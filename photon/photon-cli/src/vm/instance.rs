@@ -92,7 +92,7 @@ pub(super) async fn list(node: &str, session: &Session) -> Result<()> {
 
 /// Prints an instance's details, including the reason if it is not running.
 pub(super) async fn show(instance: &str, session: &Session) -> Result<()> {
-    let instance = find(instance, session).await?;
+    let instance = fetch(instance, true, session).await?;
     let images = image::names(session).await?;
     let row = InstanceRow::new(instance, &images);
     let volumes = volume::names(session).await?;
@@ -102,7 +102,12 @@ pub(super) async fn show(instance: &str, session: &Session) -> Result<()> {
 
 /// Fetches an instance by name or ID.
 pub(super) async fn find(instance: &str, session: &Session) -> Result<Instance> {
-    let request = GetInstanceRequest { project: session.project(), instance: instance.to_owned() };
+    fetch(instance, false, session).await
+}
+
+async fn fetch(instance: &str, checks_references: bool, session: &Session) -> Result<Instance> {
+    let request =
+        GetInstanceRequest { project: session.project(), instance: instance.to_owned(), checks_references };
     let response = session.client.instances().get_instance(session.request(request)).await;
     check_response(response, || format!("instance {instance} cannot be shown"))
 }

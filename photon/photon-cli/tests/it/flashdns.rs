@@ -140,6 +140,7 @@ impl RecordSets for FakeFlashDns {
     ) -> RpcResult<v1::ListRecordSetsResponse> {
         let zone = request.into_inner().zone;
         let set = |name: String, rtype: &str| v1::RecordSet {
+            owner: String::new(),
             name,
             r#type: rtype.to_owned(),
             ..v1::RecordSet::default()

@@ -22,7 +22,7 @@ const SERVICES: [(&str, &[u8]); 8] = [
     ("prismnet", prismnet_proto::FILE_DESCRIPTOR_SET),
 ];
 /// Server-to-server gRPC services, which the documents omit.
-const INTERNAL_SERVICES: [&str; 13] = [
+const INTERNAL_SERVICES: [&str; 15] = [
     "photon.cloud.v1.AuditPeers",
     "photon.join.v1.Joining",
     "photon.join.v1.SecretChanges",
@@ -33,7 +33,9 @@ const INTERNAL_SERVICES: [&str; 13] = [
     "photon.plasmavmc.v1.Copies",
     "photon.plasmavmc.v1.DiskArchives",
     "photon.plasmavmc.v1.Replicas",
+    "photon.plasmavmc.v1.GroupReferences",
     "photon.plasmavmc.v1.Guests",
+    "photon.prismnet.v1.PortReferences",
     "photon.plasmavmc.v1.UsagePeers",
     "photon.fiberlb.v1.UsagePeers",
 ];

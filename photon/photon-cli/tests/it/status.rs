@@ -60,7 +60,7 @@ async fn status_lists_processes_and_fails_if_any_is_not_ready() {
             "health": "not_ready",
             "version": "VERSION",
             "commit": null,
-            "feature_level": 10,
+            "feature_level": 11,
             "applied": null,
             "lag": null,
             "why": "metadata: no answer for 31 s"

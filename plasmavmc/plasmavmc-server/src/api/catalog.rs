@@ -113,9 +113,8 @@ impl Api {
         let report = progress(updates.clone());
         let file = self.until_cancelled(&updates, self.downloads.fetch(&entry, &report).boxed()).await??;
         let id = Uuid::now_v7();
-        let record =
-            self.images.import_file(id, &spec, file).await.inspect_err(|_| self.discard_image_data(id))?;
-        self.add_image((SYSTEM_PROJECT.to_owned(), author), id, record).await?;
+        let upload = async { Ok(self.images.import_file(id, &spec, file).await?) };
+        self.add_image((SYSTEM_PROJECT.to_owned(), author), id, upload).await?;
         self.downloads.discard(&entry)?;
         Ok(id)
     }

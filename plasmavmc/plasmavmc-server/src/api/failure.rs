@@ -28,6 +28,7 @@ impl From<EditError> for Status {
             }
             EditError::Exists { .. } => Code::AlreadyExists,
             EditError::InUse { .. }
+            | EditError::Held(_)
             | EditError::NodeInUse { .. }
             | EditError::Deleting(_)
             | EditError::NotDeleted

@@ -1,16 +1,18 @@
 //! API handlers for placement groups (affinity and anti-affinity).
 
-use photon_records::Listed;
-use photon_runtime::{Action, MemberRole};
+use photon_records::{Holder, Listed};
+use photon_runtime::{Action, MemberRole, Resource};
 use plasmavmc_proto::v1::{
-    CreateGroupRequest, DeleteGroupRequest, DeleteGroupResponse, Group, ListGroupsRequest,
-    ListGroupsResponse, ResolvePortsRequest, ResolvePortsResponse, groups_server::Groups,
+    CreateGroupRequest, DeleteGroupRequest, DeleteGroupResponse, Group, ListGroupChangesRequest,
+    ListGroupChangesResponse, ListGroupsRequest, ListGroupsResponse, ResolvePortsRequest,
+    ResolvePortsResponse, SetGroupUserRequest, SetGroupUserResponse,
+    group_references_server::GroupReferences, groups_server::Groups,
 };
 use tonic::{Request, Response, Status};
 
 use super::{Api, Caller, ResourceRef, wire};
 use crate::{
-    editor::{CreateGroup, DeleteGroup, EditError, Stored},
+    editor::{Author, CreateGroup, DeleteGroup, EditError, SetGroupUser, Stored},
     metadata::{
         keys::Kind,
         records::{GroupRecord, InstanceRecord},
@@ -46,9 +48,12 @@ impl Groups for Api {
         request: Request<DeleteGroupRequest>,
     ) -> Result<Response<DeleteGroupResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let DeleteGroupRequest { project, group } = request.into_inner();
+        let DeleteGroupRequest { project, group, force } = request.into_inner();
+        if force {
+            caller.require(Action::Write, &Resource::Cluster)?;
+        }
         let ResourceRef { project, id } = self.find(&caller, &project, Kind::Group, &group).await?;
-        self.editor.edit(&project, &caller.author(), &DeleteGroup { id }).await?;
+        self.editor.edit(&project, &caller.author(), &DeleteGroup { id, is_forced: force }).await?;
         Ok(Response::new(DeleteGroupResponse {}))
     }
 
@@ -77,5 +82,48 @@ impl Groups for Api {
             response.instances.extend(first_nic.map(|nic| (nic.port.to_string(), instance.name)));
         }
         Ok(Response::new(response))
+    }
+}
+
+#[tonic::async_trait]
+impl GroupReferences for Api {
+    async fn set_group_user(
+        &self,
+        request: Request<SetGroupUserRequest>,
+    ) -> Result<Response<SetGroupUserResponse>, Status> {
+        let SetGroupUserRequest { project, group_id, pool_id, pool_name, is_used } = request.get_ref();
+        let user = Holder::new("fiberlb", "pool", pool_id, pool_name);
+        user.admit(photon_runtime::principal(&request)?)?;
+        let id = group_id.parse().map_err(|_error| Status::invalid_argument("group_id is not an ID"))?;
+        let users = match self.editor.get::<GroupRecord>(Kind::Group, project, id).await {
+            Err(EditError::Missing { .. }) => return Ok(Response::new(SetGroupUserResponse::default())),
+            result => result?.record.users,
+        };
+        let stored = users.iter().find(|stored| stored.id == user.id);
+        if stored == is_used.then_some(&user) {
+            return Ok(Response::new(SetGroupUserResponse::default()));
+        }
+        if *is_used {
+            self.editor.owners_gate().require("a user of a placement group").await?;
+        }
+        // An operator's change is not refused for the project's metadata budget.
+        let author = Author { name: "service fiberlb".to_owned(), is_operator: true };
+        match self.editor.edit(project, &author, &SetGroupUser { id, user: &user, is_used: *is_used }).await {
+            Ok(_) | Err(EditError::Missing { .. }) => Ok(Response::new(SetGroupUserResponse::default())),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn list_group_changes(
+        &self,
+        request: Request<ListGroupChangesRequest>,
+    ) -> Result<Response<ListGroupChangesResponse>, Status> {
+        Caller::admit_balancer(&request, "", MemberRole::Viewer)?;
+        let (cursor, projects) = self.changed_projects.since(&request.get_ref().cursor);
+        Ok(Response::new(ListGroupChangesResponse {
+            cursor,
+            is_complete: projects.is_some(),
+            project_ids: projects.unwrap_or_default(),
+        }))
     }
 }

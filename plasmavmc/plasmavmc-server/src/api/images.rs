@@ -12,11 +12,12 @@ use plasmavmc_proto::v1::{
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
-use super::{Api, Caller, ResourceRef, concurrency::CallKind, failure::may_have_happened, image_gc, wire};
+use super::{Api, Caller, ResourceRef, concurrency::CallKind, wire};
 use crate::{
-    editor::{Author, CreateImage, DeleteImage, EditError, Stored},
+    editor::{Author, CreateImage, DeleteImage, EditError, Editor, Stored},
     images::{ImageError, UploadChunk},
     metadata::{
+        cleanups::Cleanup,
         keys::{self, Kind},
         records::{ImageRecord, OwnerRecord},
     },
@@ -145,38 +146,31 @@ impl Api {
         let _permit = self.concurrency.admit(CallKind::Import, &project)?;
         let bytes_max = allowance.bytes_max();
         let chunks = messages.map(move |message| allowance.spend(parse_chunk(message)?));
-        let imported = self.detached.until_shutdown(self.images.import(id, &spec, chunks, bytes_max)).await;
-        let Some(imported) = imported else {
-            // Use the shutdown grace period to delete the partial upload.
-            drop(self.images.delete(id).await);
-            return Err(Status::unavailable("the server is shutting down; import the image again"));
+        let upload = async {
+            let import = self.images.import(id, &spec, chunks, bytes_max);
+            let imported = self.detached.until_shutdown(import).await;
+            Ok(imported.ok_or_else(|| {
+                Status::unavailable("the server is shutting down; import the image again")
+            })??)
         };
-        if matches!(imported, Err(ImageError::Storage(_))) {
-            self.discard_image_data(id);
-        }
-        self.add_image((project, author), id, imported?).await
+        Box::pin(self.add_image((project, author), id, upload)).await
     }
 
-    /// Creates the record of an image whose data is already stored.
+    /// Creates an image, whose data `upload` stores under `id`. After any failure, that data is deleted.
     pub(super) async fn add_image(
         &self,
         (project, author): (String, Author),
         id: Uuid,
-        record: ImageRecord,
+        upload: impl Future<Output = Result<ImageRecord, Status>>,
     ) -> Result<Stored<ImageRecord>, Status> {
-        let result = self.editor.edit(&project, &author, &CreateImage { id, record }).await;
-        // Keep the data if the record may have been committed.
-        if result.as_ref().is_err_and(|error| !may_have_happened(error)) {
-            self.discard_image_data(id);
-        }
-        let (record, version) = result?;
+        self.images.account().ok_or(ImageError::NoStorage)?;
+        let create = async |editor: Editor| {
+            let record = upload.await?;
+            Ok(editor.edit(&project, &author, &CreateImage { id, record }).await?)
+        };
+        let (record, version) =
+            self.undoing_failure(&project, "", Cleanup::ImageData { image: id }, create).await?;
         Ok(Stored { project, id, version, record })
-    }
-
-    /// Starts deleting the data of an image that has no record.
-    pub(super) fn discard_image_data(&self, id: Uuid) {
-        let images = self.images.clone();
-        self.detached.spawn("image cleanup", async move { image_gc::delete(&images, id).await });
     }
 }
 

@@ -28,7 +28,10 @@ use super::{
 use crate::{
     editor::{Author, CreateInstance, EditError, ImportVolume, Stored},
     images::{DiskUpload, files::run_blocking},
-    metadata::records::{InstanceRecord, VolumeRecord},
+    metadata::{
+        cleanups::Cleanup,
+        records::{InstanceRecord, VolumeRecord},
+    },
     quota::Quota,
     spec::{self, ImportedVolume},
     volumes::{StagedVolume, Volumes},
@@ -145,11 +148,14 @@ impl Api {
     }
 
     /// Creates and deletes the instance's ports, to report a wrong network or a used address before the
-    /// upload. They cannot be kept, because ports without an instance are garbage-collected.
+    /// upload.
     async fn check_ports(self, import: Box<Import>) -> Result<Box<Import>, Status> {
         if let Some(request) = &import.spec.instance {
-            let nics = self.create_ports(&import.project, (Uuid::now_v7(), &request.name), request).await?;
-            self.networks.delete_ports(&import.project, &nics).await?;
+            let instance = Uuid::now_v7();
+            let subject = format!("instance {}", request.name);
+            let create = |_editor| self.create_ports(&import.project, (instance, &request.name), request);
+            self.undoing_failure(&import.project, &subject, Cleanup::UnusedPorts { instance }, create)
+                .await?;
         }
         Ok(import)
     }

@@ -1,5 +1,7 @@
 //! API handlers for instances. They change the desired state, which the instances' nodes then reconcile.
 
+use std::error::Error as _;
+
 use futures::{FutureExt as _, future::join_all};
 use metadata_store::Version;
 use photon_records::{CommitError, Listed};
@@ -13,14 +15,15 @@ use plasmavmc_proto::v1::{
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, Caller, ResourceRef, failure::may_have_happened, wire};
+use super::{Api, Caller, ResourceRef, wire};
 use crate::{
     backups::Manifest,
     editor::{
         AttachVolume, Author, Change, CreateInstance, Created, DeleteInstance, DetachVolume, EditError,
-        LaunchPlan, MoveInstance, PowerAction, RestoreSnapshot, SetPower, Stored, UpdateInstance,
+        Editor, LaunchPlan, MoveInstance, PowerAction, RestoreSnapshot, SetPower, Stored, UpdateInstance,
     },
     metadata::{
+        cleanups::Cleanup,
         keys::Kind,
         records::{InstanceRecord, NicRecord, VolumeRecord},
     },
@@ -39,45 +42,59 @@ impl Api {
         backup: Option<Manifest>,
         imported: Vec<ImportedVolume>,
     ) -> Result<Stored<InstanceRecord>, Status> {
-        for _ in 0..NAME_ATTEMPTS_MAX {
+        for attempt in 0..NAME_ATTEMPTS_MAX {
             let name = match self.editor.plan_launch(&project, &request).await? {
                 LaunchPlan::Existing(created) => return self.load_instance(&project, created.instance).await,
                 LaunchPlan::New(name) => name,
             };
-            let id = Uuid::now_v7();
-            let nics = match backup.as_ref().filter(|_| !request.has_no_interface) {
-                Some(Manifest { ports, .. }) => {
-                    self.networks.recreate_ports(&project, id, &name, &request.interfaces, ports).await?
-                }
-                None => self.create_ports(&project, (id, &name), &request).await?,
-            };
             let change = CreateInstance {
-                id,
+                id: Uuid::now_v7(),
                 request: &request,
                 host_name: &name,
-                nics: nics.clone(),
+                nics: Vec::new(),
                 backup: backup.as_ref(),
                 imported: &imported,
             };
-            let result = self.editor.launch(&project, &author, &change).await;
-            let needs_ports = match &result {
-                Ok((created, _)) => created.is_new,
-                // The instance may have been created despite the error.
-                Err(error) => may_have_happened(error),
+            // Only a first attempt takes over from another process, so that two cannot keep undoing each other.
+            let subject = if attempt == 0 { format!("instance {}", &*name) } else { String::new() };
+            let task = Cleanup::UnusedPorts { instance: change.id };
+            let launch = |editor| self.launch_with_ports(editor, &project, &author, change);
+            let result = if request.has_no_interface {
+                launch(self.editor.clone()).await
+            } else {
+                self.undoing_failure(&project, &subject, task, launch).await
             };
-            if !needs_ports {
-                self.clean_up_ports(&project, id, &nics).await;
-            }
-            match result {
-                Ok((Created { record, is_new: true, .. }, version)) => {
+            let status = match result {
+                Ok((Created { instance: id, record, is_new: true }, version)) => {
                     return Ok(Stored { project, id, version, record });
                 }
                 Ok((created, _)) => return self.load_instance(&project, created.instance).await,
-                Err(EditError::Exists { kind: Kind::Instance, .. }) if request.name.is_empty() => {}
-                Err(error) => return Err(error.into()),
+                Err(status) => status,
+            };
+            match status.source().and_then(|source| source.downcast_ref()) {
+                Some(EditError::Exists { kind: Kind::Instance, .. }) if request.name.is_empty() => {}
+                Some(EditError::Commit(CommitError::Contended)) if attempt == 0 => {}
+                _ => return Err(status),
             }
         }
         Err(EditError::Commit(CommitError::Contended).into())
+    }
+
+    async fn launch_with_ports(
+        &self,
+        editor: Editor,
+        project: &str,
+        author: &Author,
+        mut change: CreateInstance<'_>,
+    ) -> Result<(Created, Version), Status> {
+        let CreateInstance { id, request, host_name, .. } = change;
+        change.nics = match change.backup.filter(|_| !request.has_no_interface) {
+            Some(Manifest { ports, .. }) => {
+                self.networks.recreate_ports(project, id, host_name, &request.interfaces, ports).await?
+            }
+            None => self.create_ports(project, (id, host_name), request).await?,
+        };
+        Ok(editor.launch(project, author, &change).await?)
     }
 
     async fn load_instance(&self, project: &str, id: Uuid) -> Result<Stored<InstanceRecord>, Status> {
@@ -94,13 +111,6 @@ impl Api {
         match request.has_no_interface {
             true => Ok(Vec::new()),
             false => self.networks.create_ports(project, id, name, &request.interfaces).await,
-        }
-    }
-
-    pub(super) async fn clean_up_ports(&self, project: &str, instance: Uuid, nics: &[NicRecord]) {
-        if let Err(status) = self.networks.delete_ports(project, nics).await {
-            // A node will garbage-collect the ports later.
-            tracing::warn!(%instance, why = status.message(), "could not remove the ports of a missing instance");
         }
     }
 
@@ -176,9 +186,12 @@ impl Instances for Api {
 
     async fn get_instance(&self, request: Request<GetInstanceRequest>) -> Result<Response<Instance>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
-        let GetInstanceRequest { project, instance } = request.into_inner();
+        let GetInstanceRequest { project, instance, checks_references } = request.into_inner();
         let stored = self.get(&caller, &project, (Kind::Instance, &instance)).await?;
-        self.describe_instance(stored).await
+        let broken_references =
+            if checks_references { self.networks.broken_references(&stored).await } else { Vec::new() };
+        let response = self.describe_instance(stored).await?;
+        Ok(response.map(|instance| Instance { broken_references, ..instance }))
     }
 
     async fn list_instances(

@@ -10,10 +10,11 @@ use plasmavmc_proto::v1::{
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, Caller, failure::may_have_happened};
+use super::{Api, Caller};
 use crate::{
-    editor::{AttachInterface, Author, DetachInterface, EditError, Stored},
+    editor::{AttachInterface, Author, DetachInterface, EditError, Editor, Stored},
     metadata::{
+        cleanups::Cleanup,
         keys::Kind,
         records::{InstanceRecord, NicRecord},
     },
@@ -29,29 +30,14 @@ impl Api {
         interface: InterfaceSpec,
     ) -> Result<Stored<InstanceRecord>, Status> {
         let Stored { project, id, record, .. } = instance;
-        let nic = self.networks.add_port(&project, id, &record, &interface).await?;
-        let error = match self.editor.edit(&project, &author, &AttachInterface { id, nic: &nic }).await {
-            Ok((record, version)) => return Ok(Stored { project, id, version, record }),
-            Err(error) => error,
+        let attach = async |editor: Editor| {
+            let nic = self.networks.add_port(&project, id, &record, &interface).await?;
+            Ok(editor.edit(&project, &author, &AttachInterface { id, nic: &nic }).await?)
         };
-        if !may_have_happened(&error)
-            && let Err(status) = self.release_unused_port(&project, id, &nic).await
-        {
-            tracing::warn!(instance = %id, port = %nic.port, why = status.message(), "an unused port remains");
-        }
-        Err(error.into())
-    }
-
-    async fn release_unused_port(&self, project: &str, id: Uuid, nic: &NicRecord) -> Result<(), Status> {
-        // Another request may have attached the same existing port.
-        if !nic.ends_with_instance {
-            match self.editor.get::<InstanceRecord>(Kind::Instance, project, id).await {
-                Ok(stored) if stored.record.all_nics().any(|other| other.port == nic.port) => return Ok(()),
-                Ok(_) | Err(EditError::Missing { .. }) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        self.networks.remove_port(project, id, nic).await
+        let subject = format!("an interface of instance {}", record.name);
+        let task = Cleanup::UnusedPorts { instance: id };
+        let (record, version) = self.undoing_failure(&project, &subject, task, attach).await?;
+        Ok(Stored { project, id, version, record })
     }
 
     /// Returns the port of the one interface that `selector` identifies.

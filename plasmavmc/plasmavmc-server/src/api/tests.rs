@@ -51,12 +51,13 @@ async fn every_rpc_requires_authentication_and_viewers_cannot_write() {
     let server = TestServer::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 90, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 92, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         server.assert_requires_token(&path).await;
         let expected = match rpc.method.as_str() {
             "ListMachines" | "ListOrphanVolumes" | "ListNodeUsage" | "GetNodeUsage" => Code::PermissionDenied,
+            "ListGroupChanges" => Code::PermissionDenied,
             "GetProject" => Code::Ok,
             // There is no object storage.
             "ListBackups" => Code::FailedPrecondition,
@@ -84,7 +85,7 @@ async fn other_projects_resources_are_not_found() {
             | "DeleteBackupTarget" | "CloseCopy" | "DescribeGuest" | "ReadDisks" | "FindDisks"
             | "CheckRestore" | "RestoreDisks" | "ListNodeUsage" | "GetNodeUsage" | "ReadSamples"
             | "ReadHistory" | "MergeHistory" => Code::PermissionDenied,
-            "UpdateCatalog" => Code::PermissionDenied,
+            "UpdateCatalog" | "SetGroupUser" | "ListGroupChanges" => Code::PermissionDenied,
             "ListBackupTargets" | "ListCatalog" => Code::Ok,
             // Operation requests have an ID but no project.
             operation if operation.ends_with("Operation") => Code::InvalidArgument,

@@ -134,12 +134,15 @@ impl Transfers for Api {
                     let detached = api.detached.clone();
                     let capture = async move {
                         let report = progress(updates.clone());
-                        let record = tokio::select! {
-                            record = reconciler.capture(&instance, (id, &spec), &report) => record,
-                            () = updates.closed() => Err(Status::cancelled("the image's receiver has stopped")),
+                        let upload = async {
+                            tokio::select! {
+                                record = reconciler.capture(&instance, (id, &spec), &report) => record,
+                                () = updates.closed() => Err(Status::cancelled("the image's receiver has stopped")),
+                            }
                         };
-                        let record = record.inspect_err(|_| api.discard_image_data(id))?;
-                        api.add_image((instance.project, caller.author()), id, record).await.map(|_| id)
+                        api.add_image((instance.project.clone(), caller.author()), id, upload)
+                            .await
+                            .map(|_| id)
                     };
                     detached.run("image capture", capture.boxed()).await
                 }))

@@ -43,6 +43,7 @@ pub(super) fn instance(stored: Stored<InstanceRecord>, status: InstanceStatus) -
         start_order: record.lifecycle.start_order,
         start_delay_s: record.lifecycle.start_delay_s,
         deletion_protection: record.lifecycle.deletion_protection,
+        broken_references: Vec::new(),
         backup_schedule: record.backup_schedule.map(schedule),
         id: id.to_string(),
         project_id: project,
@@ -232,6 +233,7 @@ pub(super) fn group(stored: Stored<GroupRecord>) -> v1::Group {
         rule: rule.into(),
         place: place.into(),
         is_soft: record.is_soft,
+        used_by: record.users.iter().map(ToString::to_string).collect(),
         instance_ids: record.members.keys().map(Uuid::to_string).collect(),
         created_unix_ms: to_i64(record.stamp.created_unix_ms),
     }

@@ -1,6 +1,7 @@
 //! Creating and deleting placement groups.
 
 use metadata_store::Version;
+use photon_records::Holder;
 use plasmavmc_proto::v1::CreateGroupRequest;
 use uuid::Uuid;
 
@@ -10,6 +11,9 @@ use crate::{
     quota::Quota,
     spec,
 };
+
+/// Further users of a group are not listed. The listed ones already keep it from being deleted.
+const USERS_MAX: usize = 200;
 
 /// Creates an empty group.
 #[derive(Debug)]
@@ -34,6 +38,8 @@ impl Change for CreateGroup<'_> {
 #[derive(Debug)]
 pub(crate) struct DeleteGroup {
     pub(crate) id: Uuid,
+    /// Whether to delete it although pools follow it.
+    pub(crate) is_forced: bool,
 }
 
 impl Change for DeleteGroup {
@@ -44,7 +50,33 @@ impl Change for DeleteGroup {
         if let Some(instance) = record.members.keys().next() {
             return Err(EditError::in_use(Kind::Group, "instance", instance));
         }
+        if let Some(user) = record.users.first().filter(|_| !self.is_forced) {
+            return Err(user.refuse("the group").into());
+        }
         transaction.remove_group(self.id, (version, &record)).await
+    }
+}
+
+/// Adds, renames or removes a resource of another service that follows a group.
+#[derive(Debug)]
+pub(crate) struct SetGroupUser<'a> {
+    pub(crate) id: Uuid,
+    pub(crate) user: &'a Holder,
+    pub(crate) is_used: bool,
+}
+
+impl Change for SetGroupUser<'_> {
+    type Output = ();
+
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, mut record): (_, GroupRecord) = transaction.object(Kind::Group, self.id).await?;
+        record.users.retain(|user| user.id != self.user.id);
+        if !self.is_used {
+            transaction.use_disk_reserve();
+        } else if record.users.len() < USERS_MAX {
+            record.users.push(self.user.clone());
+        }
+        transaction.replace((Kind::Group, self.id), version, &record)
     }
 }
 

@@ -1,7 +1,8 @@
 //! Image records, which are created after the data is in object storage.
 //!
 //! Nodes need an image's record as long as any resource is based on it. A deleted image is therefore only
-//! hidden from users at first, and removed with its last reference.
+//! hidden from users at first, and removed with its last reference. That commit schedules the deletion of
+//! the data.
 
 use std::collections::BTreeSet;
 
@@ -12,6 +13,7 @@ use uuid::Uuid;
 use super::{Change, EditError, read::owning_project, transaction::Transaction};
 use crate::{
     metadata::{
+        cleanups::Cleanup,
         keys::{self, Kind},
         records::{ImageRecord, OwnerRecord, UseRecord},
     },
@@ -88,7 +90,7 @@ impl Change for DeleteImage {
         }
         transaction.records.require_empty_prefix(keys::image_uses(id));
         transaction.remove(Kind::Image, id, version);
-        Ok(())
+        transaction.schedule_cleanup(&format!("image {}", record.name), Cleanup::ImageData { image: id })
     }
 }
 
@@ -127,6 +129,6 @@ impl Transaction<'_, '_> {
         }
         self.records.delete(key, version);
         self.records.delete_unchecked(keys::project_index(id));
-        Ok(())
+        self.schedule_cleanup(&format!("image {}", record.name), Cleanup::ImageData { image: id })
     }
 }

@@ -21,6 +21,7 @@ use crate::{
     hardware::Hardware,
     hosts::{check_cpus, check_node},
     metadata::{
+        cleanups::Cleanup,
         keys::{self, Kind},
         records::{
             FirstBootRecord, Format, GroupRecord, GuestRecord, GuestState, ImageRecord, InstanceRecord,
@@ -64,6 +65,7 @@ impl Change for CreateInstance<'_> {
         if let Some(existing) =
             find_by_client_token(transaction.records.store(), transaction.project, request).await?
         {
+            transaction.pending = None;
             return Ok(existing);
         }
         let Origin { mut new, image, template } = match self.imported {
@@ -167,6 +169,9 @@ impl Change for UpdateInstance<'_> {
             transaction.reserve_compute(id, &record).await?;
         }
         transaction.rename(Kind::Instance, id, &before.name, &record.name).await?;
+        if record.name != before.name {
+            transaction.schedule_cleanup("", Cleanup::PortHolders { instance: id })?;
+        }
         if record.firmware_volume() != before.firmware_volume() {
             return transaction.bump_generation(id, version, record, "change the firmware");
         }

@@ -89,6 +89,15 @@ impl Cloud {
         page.records.into_iter().map(|record| (record.key, record.version)).collect()
     }
 
+    /// Removes the one task that an image's deletion has stored, and returns the remaining keys.
+    async fn keys_after_cleanup(&self) -> Vec<String> {
+        let records = self.records().await.into_iter();
+        let (tasks, others): (Vec<_>, Vec<_>) = records.partition(|(key, _)| key.starts_with(keys::CLEANUPS));
+        let [(key, version)] = &tasks[..] else { panic!("expected one task: {tasks:?}") };
+        self.store.compare_and_delete(key, *version).await.unwrap();
+        others.into_iter().map(|(key, _)| key).collect()
+    }
+
     /// Returns the keys of all volume deletion records.
     async fn deletions(&self) -> Vec<String> {
         let keys = self.records().await.into_iter().map(|(key, _)| key);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use metadata_store::{Entity, Version};
-use photon_records::unix_ms;
+use photon_records::{Cleanups, Pending, unix_ms};
 use photon_runtime::feature_level::FeatureGate;
 use uuid::Uuid;
 
@@ -14,6 +14,7 @@ use super::{Author, EditError, Editor};
 use crate::{
     hosts::Hosts,
     metadata::{
+        cleanups::Cleanup,
         keys::{self, Kind},
         records::{InstanceRecord, OwnerRecord, Stamp},
     },
@@ -29,6 +30,9 @@ pub(crate) struct Transaction<'a, 's> {
     pub(super) hosts: &'a Hosts,
     pub(super) features: &'a FeatureGate,
     pub(super) lifecycle_features: &'a FeatureGate,
+    cleanups: &'a Cleanups<Cleanup>,
+    /// The creation that the commit completes.
+    pub(super) pending: Option<&'a Pending<Cleanup>>,
     author: &'a Author,
     /// The project's usage and quotas, including this change.
     pub(super) usage: QuotaUsage,
@@ -55,6 +59,8 @@ impl<'a, 's> Transaction<'a, 's> {
             hosts,
             features,
             lifecycle_features: &editor.lifecycle_features,
+            cleanups: &editor.cleanups,
+            pending: editor.pending.as_deref(),
             author,
             usage,
             before,
@@ -68,10 +74,19 @@ impl<'a, 's> Transaction<'a, 's> {
         for (image, users) in mem::take(&mut self.released_images) {
             self.drop_image_references(image, &users).await?;
         }
+        if let Some(pending) = self.pending {
+            pending.complete(self.records).await?;
+        }
         if self.usage == self.before.1 {
             return Ok(());
         }
         Ok(self.records.replace(keys::project(self.project), self.before.0, &self.usage)?)
+    }
+
+    /// Stores a task for another service with this commit.
+    pub(super) fn schedule_cleanup(&mut self, subject: &str, task: Cleanup) -> Result<(), EditError> {
+        self.cleanups.schedule(self.records, self.project, subject, task)?;
+        Ok(())
     }
 
     /// Makes the commit fail if the project's usage has changed. For changes that depend on the set of

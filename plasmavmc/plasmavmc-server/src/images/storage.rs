@@ -1,11 +1,10 @@
 //! Image storage: a bucket with one prefix per image id.
 
-use std::{collections::HashMap, fs::File, io, ops::Range, sync::Arc};
+use std::{fs::File, io, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use lightningstor_client::{Data, ObjectRef, OpenError, Part, S3, S3Error, Upload, with_retries};
-use parking_lot::Mutex;
 use photon_runtime::ConfigError;
 use uuid::Uuid;
 
@@ -28,8 +27,6 @@ pub(super) struct Storage {
     pub(super) account: ImagesAccount,
     s3: S3,
     bucket: String,
-    /// The unfinished multipart upload of each image.
-    pending_uploads: Mutex<HashMap<Uuid, Upload>>,
 }
 
 impl Storage {
@@ -42,26 +39,26 @@ impl Storage {
             };
             ConfigError::invalid("images.endpoint", object, "an S3 endpoint, such as http://127.0.0.1:9000")
         })?;
-        Ok(Self { s3, bucket: account.config.bucket.clone(), account, pending_uploads: Mutex::default() })
+        Ok(Self { s3, bucket: account.config.bucket.clone(), account })
     }
 
     /// Uploads one of an image's files. After a failure, [`Self::delete`] aborts the unfinished upload.
     pub(super) async fn put(&self, id: Uuid, name: &str, source: &WrittenFile) -> Result<(), S3Error> {
         let upload = self.start_upload(&key(id, name)).await?;
-        self.pending_uploads.lock().insert(id, upload.clone());
         let parts = self.upload_parts(&upload, source).await?;
-        self.s3.complete(&upload, &parts).await?;
-        self.pending_uploads.lock().remove(&id);
-        Ok(())
+        self.s3.complete(&upload, &parts).await
     }
 
     /// Deletes an image's objects and aborts any unfinished upload.
     pub(super) async fn delete(&self, id: Uuid) -> Result<(), S3Error> {
-        let pending = self.pending_uploads.lock().get(&id).cloned();
-        if let Some(upload) = pending {
+        let uploads = match self.s3.uploads(&self.bucket, &key(id, "")).await {
+            Err(error) if error.is_missing() => Vec::new(),
+            result => result?,
+        };
+        for upload in uploads {
             match self.s3.abandon(&upload).await {
                 Err(error) if !error.is_missing() => return Err(error),
-                _ => drop(self.pending_uploads.lock().remove(&id)),
+                _ => {}
             }
         }
         for name in OBJECT_NAMES {

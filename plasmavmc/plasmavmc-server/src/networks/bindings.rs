@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{Networks, device, ignore_not_found};
+use super::{Networks, device, holders::as_holder, ignore_not_found};
 use crate::metadata::records::NicRecord;
 
 /// How long to wait for PrismNET to create a device. It normally takes a few milliseconds.
@@ -36,7 +36,7 @@ impl Networks {
             port: nic.port.to_string(),
             binding: Some(Binding { machine: node.to_owned(), place }),
         };
-        self.map_response(self.ports().plug_port(request).await)?;
+        self.map_response(self.ports().plug_port(as_holder(request)).await)?;
         self.wait_until_up(project, nic.port, (node, &name)).await?;
         Ok(name)
     }

@@ -12,7 +12,11 @@ use prismnet_proto::v1::{
 use tonic::{Code, Status};
 use uuid::Uuid;
 
-use super::{DEVICE_OWNER, FROM_LAN, Networks, SavedPort, ignore_not_found, parse_field};
+use super::{
+    DEVICE_OWNER, FROM_LAN, Networks, SavedPort,
+    holders::{as_holder, holder},
+    ignore_not_found, parse_field,
+};
 use crate::metadata::records::{InstanceRecord, NicRecord};
 
 /// The instance that a port is for.
@@ -20,6 +24,7 @@ use crate::metadata::records::{InstanceRecord, NicRecord};
 struct Owner<'a> {
     project: &'a str,
     instance: Uuid,
+    name: &'a str,
     host_name: &'a str,
 }
 
@@ -46,7 +51,7 @@ impl Networks {
         specs: &[InterfaceSpec],
         saved: &[SavedPort],
     ) -> Result<Vec<NicRecord>, Status> {
-        let owner = Owner { project, instance, host_name };
+        let owner = Owner { project, instance, name: host_name, host_name };
         let mut default_specs: Vec<_> = saved.iter().map(SavedPort::interface).collect();
         if default_specs.is_empty() {
             default_specs.push(InterfaceSpec::default());
@@ -90,7 +95,7 @@ impl Networks {
         record: &InstanceRecord,
         spec: &InterfaceSpec,
     ) -> Result<NicRecord, Status> {
-        let owner = Owner { project, instance, host_name: &record.first_boot.host_name };
+        let owner = Owner { project, instance, name: &record.name, host_name: &record.first_boot.host_name };
         self.create_nic(owner, record.nics.len(), spec, None).await
     }
 
@@ -140,8 +145,8 @@ impl Networks {
     pub(super) async fn delete_port(&self, project: &str, port: &str) -> Result<(), Status> {
         let project = project.to_owned();
         let port = port.to_owned();
-        let request = DeletePortRequest { project, port, expected_version: 0 };
-        ignore_not_found(self.map_response(self.ports().delete_port(request).await).map(drop))
+        let request = DeletePortRequest { project, port, ..DeletePortRequest::default() };
+        ignore_not_found(self.map_response(self.ports().delete_port(as_holder(request)).await).map(drop))
     }
 
     async fn create_nic(
@@ -219,6 +224,7 @@ impl Networks {
             spec: Some(spec),
             binding: None,
         };
+        let request = holder(owner.instance, owner.name).owning(true).request(request);
         self.map_response(self.ports().create_port(request).await)
     }
 
@@ -228,8 +234,10 @@ impl Networks {
         let instance = owner.instance.to_string();
         let port = self.get_port(owner.project, id_or_name).await?;
         if !port.device_id.is_empty() && port.device_id != instance {
-            let Port { device_owner, device_id, .. } = &port;
-            let message = format!("port {id_or_name} already belongs to {device_owner} {device_id}");
+            let device = format!("{} {}", port.device_owner, port.device_id);
+            let holders = [&port.owner, &port.used_by];
+            let holder = holders.into_iter().find(|holder| !holder.is_empty()).unwrap_or(&device);
+            let message = format!("port {id_or_name} already belongs to {holder}");
             return Err(Status::failed_precondition(message));
         }
         if let Some(binding) = &port.binding {
@@ -238,30 +246,17 @@ impl Networks {
             return Err(Status::failed_precondition(message));
         }
         let network = self.resolve_network(owner.project, &port.network_id).await?;
-        self.set_device_id(owner.project, &port.id, instance, port.version).await?;
+        let request = device_update(owner.project, &port.id, instance, port.version);
+        let request = holder(owner.instance, owner.name).request(request);
+        self.map_response(self.ports().update_port(request).await)?;
         nic_record(&port, &network, false)
     }
 
     /// Unbinds and releases a port that existed before the instance.
-    async fn release(&self, project: &str, port: Uuid) -> Result<(), Status> {
+    pub(super) async fn release(&self, project: &str, port: Uuid) -> Result<(), Status> {
         self.unplug(project, port).await?;
-        self.set_device_id(project, &port.to_string(), String::new(), 0).await
-    }
-
-    async fn set_device_id(
-        &self,
-        project: &str,
-        port: &str,
-        device_id: String,
-        expected_version: u64,
-    ) -> Result<(), Status> {
-        let request = UpdatePortRequest {
-            project: project.to_owned(),
-            port: port.to_owned(),
-            spec: Some(PortSpec { device_id: Some(device_id), ..PortSpec::default() }),
-            expected_version,
-        };
-        self.map_response(self.ports().update_port(request).await).map(drop)
+        let request = device_update(project, &port.to_string(), String::new(), 0);
+        self.map_response(self.ports().update_port(as_holder(request)).await).map(drop)
     }
 
     /// Looks up a network by ID or name. An empty string selects the project's default network or its only
@@ -300,6 +295,15 @@ impl Networks {
     pub(super) async fn get_network(&self, project: &str, id_or_name: &str) -> Result<Network, Status> {
         let request = GetNetworkRequest { project: project.to_owned(), network: id_or_name.to_owned() };
         self.map_response(self.networks().get_network(request).await)
+    }
+}
+
+fn device_update(project: &str, port: &str, device_id: String, expected_version: u64) -> UpdatePortRequest {
+    UpdatePortRequest {
+        project: project.to_owned(),
+        port: port.to_owned(),
+        spec: Some(PortSpec { device_id: Some(device_id), ..PortSpec::default() }),
+        expected_version,
     }
 }
 

@@ -76,7 +76,6 @@ async fn preexisting_port_outlives_its_instance() {
     assert_eq!(server.port(&id).unwrap().device_id, instance.to_string());
     let error = networks.create_ports("shop", Uuid::now_v7(), "db", &specs).await.unwrap_err();
     assert_eq!(error.code(), Code::FailedPrecondition);
-    assert!(networks.instance_ports().await.unwrap().is_empty(), "a claimed port is never an orphan");
     // A previous user's late retry must not take the port away.
     networks.remove_port("shop", Uuid::now_v7(), &nics[0]).await.unwrap();
     assert_eq!(server.port(&id).unwrap().device_id, instance.to_string());
@@ -99,14 +98,22 @@ async fn plug_rejects_port_bound_on_another_node() {
 }
 
 #[tokio::test]
-async fn created_ports_are_orphan_candidates() {
+async fn discarding_deletes_created_ports_and_releases_claimed_ones() {
     let (server, networks, _tasks) = setup(&["office"]).await;
+    let existing = networks.create_ports("shop", Uuid::now_v7(), "own", &[]).await.unwrap();
+    let claimed = existing[0].port.to_string();
+    server.modify_port(&claimed, |port| (port.device_id, port.device_owner) = Default::default());
+    networks.create_ports("shop", Uuid::now_v7(), "other", &[]).await.unwrap();
+    let specs = [InterfaceSpec::default(), InterfaceSpec { port: claimed.clone(), ..Default::default() }];
     let instance = Uuid::now_v7();
-    networks.create_ports("shop", instance, "web", &[]).await.unwrap();
-    let orphans = networks.instance_ports().await.unwrap();
-    assert_eq!(orphans.iter().map(|orphan| orphan.instance).collect::<Vec<_>>(), [instance]);
-    networks.delete_orphan(&orphans[0]).await.unwrap();
-    assert_eq!(server.port_count(), 0);
+    networks.create_ports("shop", instance, "web", &specs).await.unwrap();
+
+    for port in networks.ports_of("shop", instance).await.unwrap() {
+        networks.discard(&port).await.unwrap();
+    }
+
+    assert_eq!(server.port_count(), 2);
+    assert_eq!(server.port(&claimed).unwrap().device_id, "");
 }
 
 #[tokio::test]

@@ -1,5 +1,5 @@
 //! Garbage collection. Deletes volume files on request, and finds leftovers of instances that were deleted
-//! while this node was down or whose creation never finished.
+//! while this node was down.
 //!
 //! Nothing is deleted only because the cached records lack it: the store itself must confirm that.
 
@@ -7,7 +7,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use metadata_store::{MetadataStore as _, Scan, StoreError, Version};
@@ -23,17 +23,12 @@ use super::{backoff::Failure, job::NodeServices};
 use crate::{
     deletions,
     editor::ReleaseCpus,
-    metadata::{
-        ServiceStore,
-        keys::{self, Kind},
-        records::Power,
-    },
-    networks::OrphanPort,
+    metadata::{ServiceStore, keys, records::Power},
     plan::Plan,
     replicas::ReleaseTimes,
 };
 
-/// Interval between full sweeps. Also the minimum age at which a port without an instance is deleted.
+/// Interval between full sweeps.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(SWEEP_INTERVAL_MS);
 const SWEEP_INTERVAL_MS: u64 = 600 * 1_000;
 /// Interval between checks of the trash and for orphans.
@@ -57,8 +52,6 @@ pub(super) struct Sweeper {
     unknown_volumes: BTreeSet<Uuid>,
     /// The plan's version when the store last confirmed that no orphans are reported.
     no_orphans_at: Option<Version>,
-    /// When each port was first seen without an instance. Its creation time may be from a wrong clock.
-    orphan_ports: BTreeMap<OrphanPort, Instant>,
 }
 
 impl Sweeper {
@@ -75,7 +68,6 @@ impl Sweeper {
             sweep_count: 0,
             unknown_volumes: BTreeSet::new(),
             no_orphans_at: None,
-            orphan_ports: BTreeMap::new(),
         }
     }
 
@@ -115,8 +107,6 @@ impl Sweeper {
             if is_sweep_due {
                 self.no_orphans_at = None;
                 self.log_failure("instances", self.sweep_instances(&plan).await);
-                let ports = self.sweep_ports().await;
-                self.log_failure("ports", ports);
                 self.log_failure("instances of dead nodes", self.finish_overdue_deletions().await);
                 let images = self.sweep_images(&plan).await;
                 self.log_failure("images", images);
@@ -214,25 +204,6 @@ impl Sweeper {
         Ok(())
     }
 
-    /// Deletes the ports of instances whose creation never finished. Nodes take turns at this.
-    async fn sweep_ports(&mut self) -> Result<(), Failure> {
-        if !self.has_turn().await? {
-            return Ok(());
-        }
-        let candidates = self.services.networks.instance_ports().await?;
-        if candidates.is_empty() {
-            return Ok(());
-        }
-        let instances =
-            list_ids(self.services.editor.store(), &keys::collection_prefix(Kind::Instance, None)).await?;
-        let orphans = candidates.into_iter().filter(|port| !instances.contains(&port.instance));
-        for port in &overdue(&mut self.orphan_ports, orphans.collect(), Instant::now()) {
-            tracing::info!(instance = %port.instance, "deleting an orphaned port whose instance was never created");
-            self.services.networks.delete_orphan(port).await?;
-        }
-        Ok(())
-    }
-
     /// Finishes the overdue deletions of dead nodes. Nodes take turns at this.
     async fn finish_overdue_deletions(&self) -> Result<(), Failure> {
         let NodeServices { editor, networks, author, .. } = &*self.services;
@@ -253,18 +224,6 @@ impl Sweeper {
         let nodes = list_names(self.services.editor.store(), keys::NODES).await?;
         Ok(is_turn(&nodes, &self.services.node, unix_ms() / SWEEP_INTERVAL_MS))
     }
-}
-
-/// Updates the time at which each item was first seen, and returns those that are a sweep interval old.
-fn overdue<T: Ord + Clone>(
-    first_seen: &mut BTreeMap<T, Instant>,
-    current: BTreeSet<T>,
-    now: Instant,
-) -> Vec<T> {
-    first_seen.retain(|item, _| current.contains(item));
-    let is_old =
-        |item: &T| now.duration_since(*first_seen.entry(item.clone()).or_insert(now)) >= SWEEP_INTERVAL;
-    current.into_iter().filter(is_old).collect()
 }
 
 /// Returns whether round-robin assigns `turn` to the given node. A node that is down misses its turn.
@@ -293,15 +252,6 @@ async fn list_ids(store: &ServiceStore, prefix: &str) -> Result<BTreeSet<Uuid>, 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn orphan_is_overdue_only_after_a_whole_interval() {
-        let mut first_seen = BTreeMap::new();
-        let start = Instant::now();
-        assert!(overdue(&mut first_seen, ["leaked", "launching"].into(), start).is_empty());
-        assert_eq!(overdue(&mut first_seen, ["leaked", "new"].into(), start + SWEEP_INTERVAL), ["leaked"]);
-        assert!(!first_seen.contains_key("launching"));
-    }
 
     #[test]
     fn nodes_take_turns() {

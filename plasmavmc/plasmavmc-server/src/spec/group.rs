@@ -22,6 +22,7 @@ pub(crate) fn new_group(request: &CreateGroupRequest) -> Result<GroupRecord, Inv
         Err(_unknown) => return Err(InvalidField::new("place", request.place, "MACHINE or ZONE")),
     };
     Ok(GroupRecord {
+        users: Vec::new(),
         name: validate_required_name(&request.name)?,
         rule,
         domain,

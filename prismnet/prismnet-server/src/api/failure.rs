@@ -23,6 +23,7 @@ impl From<EditError> for Status {
             | EditError::MacTaken { .. } => Code::AlreadyExists,
             EditError::Conflict(_)
             | EditError::InUse { .. }
+            | EditError::Held(_)
             | EditError::Quota(QuotaError::Closed | QuotaError::Going(_) | QuotaError::InUse { .. }) => {
                 Code::FailedPrecondition
             }

@@ -23,14 +23,18 @@ impl Api {
         mut spec: FloatingIpSpec,
     ) -> Result<FloatingIpSpec, Status> {
         if let Some(name) = &mut spec.dns_name {
-            *name = self.dns.check(name, caller.is_operator()).await?;
+            let project = (!caller.is_operator()).then(|| caller.project());
+            if project.is_some() && !name.is_empty() {
+                self.editor.owners_gate.require("a DNS name from a project's member").await?;
+            }
+            *name = self.dns.check_for(name, project).await?;
         }
         Ok(spec)
     }
 
     /// Returns the DNS names of floating IPs to publish. Only the first live node publishes them, and only
     /// while its plan is current.
-    pub(crate) async fn dns_names(self) -> Option<photon_addresses::dns::Names> {
+    pub(crate) async fn dns_names(self) -> Option<photon_addresses::dns::ResourceNames> {
         // Every node polls this, so the others must not decode all reports.
         if self.nodes.first_living().await.ok()? != self.local_node {
             return None;

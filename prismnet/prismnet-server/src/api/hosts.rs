@@ -13,7 +13,9 @@ use uuid::Uuid;
 use super::{Api, Caller, ResourceRef};
 use crate::{
     devices::probe,
-    editor::{CloseNewCloud, CreateVip, DeletePort, EditError, EnsureDefaultNetwork, Stored},
+    editor::{
+        CloseNewCloud, CreateVip, DeletePort, EditError, Editor, EnsureDefaultNetwork, Standing, Stored,
+    },
     metadata::{
         keys::{self, Kind},
         records::{DefaultsRecord, HostRecord, PortRecord},
@@ -36,6 +38,7 @@ impl Api {
     async fn create_vip_port(
         &self,
         caller: &Caller,
+        editor: &Editor,
         id: Uuid,
         request: &v1::CreateVipRequest,
     ) -> Result<PortRecord, Status> {
@@ -58,7 +61,7 @@ impl Api {
             )));
         }
         let change = CreateVip { id, subnet: &subnet, address, alias };
-        let (port, version) = self.editor.edit(&request.project, &caller.author(), &change).await?;
+        let (port, version) = editor.edit(&request.project, &caller.author(), &change).await?;
         self.wait_until_applied(version).await;
         Ok(port)
     }
@@ -156,7 +159,7 @@ impl Hosts for Api {
         let caller = Caller::admit_balancer(&request, &message.project, MemberRole::Editor)?;
         let port = match self.find_vip(&message.project, &message.load_balancer_id).await? {
             (_, Some(port)) => port,
-            (id, None) => self.create_vip_port(&caller, id, message).await?,
+            (id, None) => self.create_vip_port(&caller, &self.editor_for(&request)?, id, message).await?,
         };
         let (fixed_ip, alias) = port
             .addresses
@@ -180,9 +183,12 @@ impl Hosts for Api {
         let v1::DeleteVipRequest { project, load_balancer_id } = request.get_ref();
         let caller = Caller::admit_balancer(&request, project, MemberRole::Editor)?;
         if let (id, Some(_port)) = self.find_vip(project, load_balancer_id).await? {
-            self.editor
-                .edit(project, &caller.author(), &DeletePort { id, expected: Version::ABSENT })
-                .await?;
+            let change = DeletePort { id, expected: Version::ABSENT };
+            // Only FiberLB and operators may make this call.
+            match self.editor.acting(Standing::Forced).edit(project, &caller.author(), &change).await {
+                Ok(_) | Err(EditError::Missing { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
         Ok(Response::new(v1::DeleteVipResponse {}))
     }

@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Api, Caller, ResourceRef, require_spec, wire};
 use crate::{
-    editor::{CreatePort, DeletePort, EditError, PlugPort, Stored, UpdatePort},
+    editor::{CreatePort, DeletePort, EditError, Editor, PlugPort, Standing, Stored, UpdatePort},
     metadata::{
         keys::Kind,
         records::{BindingRecord, PortRecord},
@@ -50,6 +50,7 @@ impl Api {
     async fn set_binding(
         &self,
         caller: &Caller,
+        editor: &Editor,
         (project, port): (&str, &str),
         binding: Option<BindingRecord>,
     ) -> Result<Response<Port>, Status> {
@@ -60,7 +61,7 @@ impl Api {
             return Ok(Response::new(wire::port(current)));
         }
         let change = PlugPort { id, binding };
-        let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
+        let (record, version) = editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::port(Stored { project, id, version, record })))
     }
 }
@@ -69,6 +70,7 @@ impl Api {
 impl Ports for Api {
     async fn create_port(&self, request: Request<CreatePortRequest>) -> Result<Response<Port>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
+        let editor = self.editor_for(&request)?;
         let CreatePortRequest { project, network, spec, binding } = request.into_inner();
         let ResourceRef { project, id: network } =
             self.find(&caller, &project, Kind::Network, &network).await?;
@@ -81,7 +83,7 @@ impl Ports for Api {
             None => None,
         };
         let change = CreatePort { network, spec: &spec, binding };
-        let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
+        let ((id, record), version) = editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::port(Stored { project, id, version, record })))
     }
 
@@ -113,11 +115,12 @@ impl Ports for Api {
 
     async fn update_port(&self, request: Request<UpdatePortRequest>) -> Result<Response<Port>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
+        let editor = self.editor_for(&request)?;
         let UpdatePortRequest { project, port, spec, expected_version } = request.into_inner();
         let ResourceRef { project, id } = self.find(&caller, &project, Kind::Port, &port).await?;
         let spec = self.port_spec(&caller, spec).await?;
         let change = UpdatePort { id, spec: &spec, expected: Version(expected_version) };
-        let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
+        let (record, version) = editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::port(Stored { project, id, version, record })))
     }
 
@@ -126,15 +129,22 @@ impl Ports for Api {
         request: Request<DeletePortRequest>,
     ) -> Result<Response<DeletePortResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let DeletePortRequest { project, port, expected_version } = request.into_inner();
+        let editor = if request.get_ref().force {
+            caller.require(Action::Write, &Resource::Cluster)?;
+            self.editor.acting(Standing::Forced)
+        } else {
+            self.editor_for(&request)?
+        };
+        let DeletePortRequest { project, port, expected_version, .. } = request.into_inner();
         let ResourceRef { project, id } = self.find(&caller, &project, Kind::Port, &port).await?;
         let change = DeletePort { id, expected: Version(expected_version) };
-        let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
+        let ((), version) = editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeletePortResponse { version: version.0 }))
     }
 
     async fn plug_port(&self, request: Request<PlugPortRequest>) -> Result<Response<Port>, Status> {
         let caller = Caller::admit_to(&request, Action::Write, &Resource::Plugs)?;
+        let editor = self.editor_for(&request)?;
         let PlugPortRequest { project, port, binding } = request.into_inner();
         let missing = || {
             EditError::from(InvalidField::new(
@@ -144,13 +154,13 @@ impl Ports for Api {
             ))
         };
         let binding = self.validate_binding(&binding.ok_or_else(missing)?).await?;
-        self.set_binding(&caller, (&project, &port), Some(binding)).await
+        self.set_binding(&caller, &editor, (&project, &port), Some(binding)).await
     }
 
     async fn unplug_port(&self, request: Request<UnplugPortRequest>) -> Result<Response<Port>, Status> {
         let caller = Caller::admit_to(&request, Action::Write, &Resource::Plugs)?;
         let UnplugPortRequest { project, port } = request.into_inner();
-        self.set_binding(&caller, (&project, &port), None).await
+        self.set_binding(&caller, &self.editor, (&project, &port), None).await
     }
 
     async fn get_port_status(

@@ -113,12 +113,14 @@ async fn all_rpcs_require_token_and_viewers_cannot_write() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 68, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 71, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         node.assert_requires_token(&path).await;
         let expected = match rpc.method.as_str() {
-            "ListMachines" | "GetEncryption" | "GetAccessPolicy" => Code::PermissionDenied,
+            "ListMachines" | "GetEncryption" | "GetAccessPolicy" | "ListPortChanges" => {
+                Code::PermissionDenied
+            }
             "GetProject" | "GetDefaults" | "AwaitVersion" => Code::Ok,
             list if list.starts_with("List") => Code::Ok,
             // These requests name no resource.
@@ -150,6 +152,9 @@ async fn other_projects_resources_are_invisible() {
             | "UpdateAccessPolicy"
             | "ReportBalancers"
             | "ReportBackupServers"
+            | "SetPortHolders"
+            | "FindMissingPorts"
+            | "ListPortChanges"
             | "GetEncryption"
             | "SetEncryption" => {
                 assert_eq!(node.status_code(&path, Some(other), "").await, Code::PermissionDenied);

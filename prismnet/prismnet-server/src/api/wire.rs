@@ -104,7 +104,13 @@ pub(super) fn port(stored: Stored<PortRecord>) -> v1::Port {
         subnet_id: if fixed.subnet == record.network { String::new() } else { fixed.subnet.to_string() },
         address: fixed.address.to_string(),
     });
+    let holder = |is_owner: bool| {
+        let holder = record.holder().filter(|holder| holder.is_owner == is_owner);
+        holder.map(ToString::to_string).unwrap_or_default()
+    };
     v1::Port {
+        owner: holder(true),
+        used_by: holder(false),
         id: id.to_string(),
         project_id: project,
         network_id: record.network.to_string(),

@@ -100,6 +100,24 @@ impl Editor {
     }
 }
 
+impl Transaction<'_, '_> {
+    /// Removes the project from the policy.
+    pub(super) async fn remove_from_access_policy(&mut self) -> Result<(), EditError> {
+        let Some((version, before)) = self.records.read::<AccessRecord>(keys::ACCESS).await? else {
+            return Ok(());
+        };
+        let mut policy = before.clone();
+        policy.exceptions.retain(|exception| exception.project.as_deref() != Some(self.project));
+        if let Some(projects) = &mut policy.legacy_projects {
+            projects.remove(self.project);
+        }
+        if policy != before {
+            self.records.replace(keys::ACCESS.to_owned(), version, &policy)?;
+        }
+        Ok(())
+    }
+}
+
 /// Stores the closed policy of a cloud that has no networks yet.
 #[derive(Debug)]
 pub(crate) struct CloseNewCloud;

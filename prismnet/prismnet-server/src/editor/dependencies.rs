@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::{EditError, read::owning_project, transaction::Transaction};
 use crate::metadata::{
     keys::{self, Kind},
-    records::UseRecord,
+    records::{PortRecord, UseRecord},
 };
 
 impl Transaction<'_, '_> {
@@ -74,8 +74,18 @@ impl Transaction<'_, '_> {
             Some(owner) if owner != self.project => {
                 EditError::in_use(kind, &format!("another project's {dependent_kind}"), "")
             }
-            _ => EditError::in_use(kind, dependent_kind, dependent),
+            _ => EditError::in_use(kind, dependent_kind, self.describe_dependent(dependent).await?),
         })
+    }
+
+    /// Adds its holder to the ID of a port.
+    async fn describe_dependent(&self, dependent: &str) -> Result<String, EditError> {
+        let port = match dependent.parse() {
+            Ok(id) => self.records.peek::<PortRecord>(&keys::object(Kind::Port, self.project, id)).await?,
+            Err(_) => None,
+        };
+        let holder = port.as_ref().and_then(|(_, record)| record.holder());
+        Ok(holder.map_or_else(|| dependent.to_owned(), |holder| format!("{dependent} of {holder}")))
     }
 
     /// Lists the dependents of `id`, which the caller then deletes or detaches. Fails if any is not of

@@ -36,11 +36,13 @@ impl Change for CreateFloatingIp<'_> {
             address,
             target: None,
             dns_name: String::new(),
+            dns_project: None,
             description: String::new(),
             stamp: transaction.stamp(),
             notes: Annotations::default(),
         };
         let mut record = spec::floating_ip(self.spec, initial)?;
+        transaction.restrict_dns_name(self.spec, &mut record);
         transaction.update_association(id, self.spec, &mut record).await?;
         transaction.add(Kind::FloatingIp, id, &record)?;
         Ok((id, record))
@@ -64,6 +66,7 @@ impl Change for UpdateFloatingIp<'_> {
         spec::ensure_same_address(self.spec, &before)?;
         let stamp = transaction.restamp(&before.stamp);
         let mut record = FloatingIpRecord { stamp, ..spec::floating_ip(self.spec, before)? };
+        transaction.restrict_dns_name(self.spec, &mut record);
         transaction.update_association(self.id, self.spec, &mut record).await?;
         let key = keys::object(Kind::FloatingIp, transaction.project, self.id);
         transaction.records.replace(key, version, &record)?;
@@ -89,5 +92,15 @@ impl Change for DeleteFloatingIp {
         transaction.usage.release(Kind::FloatingIp, 1);
         transaction.remove(Kind::FloatingIp, self.id, version);
         Ok(())
+    }
+}
+
+impl Transaction<'_, '_> {
+    /// Confines a DNS name that a member has just set to the zones of the project.
+    fn restrict_dns_name(&self, spec: &FloatingIpSpec, record: &mut FloatingIpRecord) {
+        if let Some(name) = &spec.dns_name {
+            let is_restricted = !self.author.is_operator && !name.is_empty();
+            record.dns_project = is_restricted.then(|| self.project.to_owned());
+        }
     }
 }

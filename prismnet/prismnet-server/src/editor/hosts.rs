@@ -140,6 +140,7 @@ impl Change for CreateVip<'_> {
             stamp: transaction.stamp(),
             ..initial
         };
+        let record = PortRecord { hold: transaction.hold_for(&record), ..record };
         transaction.guard(Kind::Network, &network);
         transaction.guard_subnets(subnets, &record.addresses);
         transaction.add_port(self.id, &record).await?;

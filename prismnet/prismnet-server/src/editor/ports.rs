@@ -65,6 +65,7 @@ impl Change for CreatePort<'_> {
         };
         transaction.guard_subnets(&subnets, &record.addresses);
         record.binding.clone_from(&self.binding);
+        record.hold = transaction.hold_for(&record);
         record.stamp = transaction.stamp();
         let id = Uuid::now_v7();
         transaction.check_forwards(id, (&initial, &record), &network.record).await?;
@@ -103,6 +104,13 @@ impl Change for UpdatePort<'_> {
         transaction.ensure_no_spoofing(&before, &record).await?;
         record.groups = transaction.resolve_groups(self.spec, &record, Some(&before.groups)).await?;
         let is_mac_changed = record.mac != before.mac;
+        let is_device_changed = record.device_id != before.device_id;
+        if is_mac_changed || is_device_changed || record.device_owner != before.device_owner {
+            transaction.ensure_not_held(&before).await?;
+        }
+        if is_device_changed {
+            record.hold = transaction.hold_for(&record);
+        }
         if before.alias.is_some() && (is_mac_changed || self.spec.fixed_ips.is_some()) {
             return Err(EditError::in_use(Kind::Port, "load balancer", self.id));
         }
@@ -179,6 +187,7 @@ impl Change for DeletePort {
         let (version, record): (_, PortRecord) =
             transaction.object_at_version(Kind::Port, self.id, self.expected).await?;
         ensure_unmanaged(&record)?;
+        transaction.ensure_not_held(&record).await?;
         transaction.disassociate_floating_ips(self.id).await?;
         transaction.remove_port(self.id, (version, &record)).await
     }
@@ -206,6 +215,10 @@ impl Change for PlugPort {
         }
         if before.binding == self.binding {
             return Ok(before);
+        }
+        // Anyone who may attach ports may detach one, to free it from a node that is gone.
+        if self.binding.is_some() {
+            transaction.ensure_not_held(&before).await?;
         }
         if let (Some(current), Some(_requested)) = (&before.binding, &self.binding) {
             return Err(EditError::in_use(Kind::Port, "node", &current.machine));

@@ -1,6 +1,7 @@
 //! Transactions for project quotas and for the first step of project deletion.
 
 use prismnet_proto::v1::Limit;
+use uuid::Uuid;
 
 use super::{
     Change, EditError, read::list_resources, rules::GROUP_DELETION_OPERATIONS, transaction::Transaction,
@@ -9,7 +10,7 @@ use crate::{
     metadata::{
         isolation::BudgetsRecord,
         keys::{self, Kind},
-        records::{AddressGroupRecord, GroupRecord},
+        records::{AddressGroupRecord, GroupRecord, NetworkRecord},
     },
     quota::{DELETION_BLOCKERS, QuotaUsage},
     spec::{self, LimitKind},
@@ -64,11 +65,28 @@ impl Change for CloseProject {
         if let Some((version, _)) = transaction.records.read::<BudgetsRecord>(&key).await? {
             transaction.records.delete(key, version);
         }
-        transaction.remove_groups().await
+        transaction.remove_from_access_policy().await?;
+        Ok(transaction.remove_from_networks().await? && transaction.remove_groups().await?)
     }
 }
 
 impl Transaction<'_, '_> {
+    /// Removes the project from the networks that admit it. Returns false if they do not fit in one commit.
+    async fn remove_from_networks(&mut self) -> Result<bool, EditError> {
+        for mut network in self.others::<NetworkRecord>(Kind::Network, Uuid::nil()).await? {
+            if !network.record.allowed_projects.as_mut().is_some_and(|allowed| allowed.remove(self.project)) {
+                continue;
+            }
+            if !self.records.has_capacity_for(GROUP_DELETION_OPERATIONS) {
+                return Ok(false);
+            }
+            let key = keys::object(Kind::Network, &network.project, network.id);
+            self.records.read::<NetworkRecord>(&key).await?;
+            self.records.replace(key, network.version, &network.record)?;
+        }
+        Ok(true)
+    }
+
     /// Deletes all security groups and address groups of a project without ports. Returns false if they do
     /// not fit in one commit.
     async fn remove_groups(&mut self) -> Result<bool, EditError> {

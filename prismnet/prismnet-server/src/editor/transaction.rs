@@ -1,9 +1,10 @@
 //! A PrismNET transaction.
 
 use metadata_store::{Entity, Version};
+use photon_runtime::feature_level::FeatureGate;
 use uuid::Uuid;
 
-use super::{Author, EditError, Editor, Stored, address_cache::AddressCache, read};
+use super::{Author, EditError, Editor, Standing, Stored, address_cache::AddressCache, read};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -25,6 +26,8 @@ pub(crate) struct Transaction<'a, 's> {
     pub(super) address_cache: &'a AddressCache,
     /// See [`Editor::as_neutron`].
     pub(super) has_neutron_semantics: bool,
+    pub(super) standing: &'a Standing,
+    pub(super) owners_gate: &'a FeatureGate,
     /// Set while an operator gives a router the node's own address in a single-node cloud.
     pub(super) may_share_node_address: bool,
     /// False while the default budgets wait for all nodes to be upgraded.
@@ -54,6 +57,8 @@ impl<'a, 's> Transaction<'a, 's> {
             author,
             address_cache: &editor.address_cache,
             has_neutron_semantics: editor.has_neutron_semantics,
+            standing: &editor.standing,
+            owners_gate: &editor.owners_gate,
             may_share_node_address: false,
             has_default_budgets: editor.metadata.is_active(&stored_usage.1),
             usage: stored_usage.1.clone(),

@@ -171,6 +171,9 @@ pub(crate) struct PortRecord {
     /// The device that the port belongs to, as given by the port's creator.
     pub(crate) device_id: String,
     pub(crate) device_owner: String,
+    /// Read it with [`Self::holder`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) hold: Option<HoldRecord>,
     /// `None` if the port is not attached.
     pub(crate) binding: Option<BindingRecord>,
     /// Empty if the port has no DNS name.
@@ -191,6 +194,27 @@ pub(crate) struct PortRecord {
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Annotations::is_empty")]
     pub(crate) notes: Annotations,
+}
+
+impl PortRecord {
+    /// Whether the port is the one of the resource with this ID.
+    pub(crate) fn is_for(&self, id: &str) -> bool {
+        let device = self.alias.and_then(|_| self.device_id.strip_prefix("lb-")).unwrap_or(&self.device_id);
+        !id.is_empty() && device == id
+    }
+
+    /// Returns the port's owner or user. A release that does not know holders may have changed the device since.
+    pub(crate) fn holder(&self) -> Option<&photon_records::Holder> {
+        self.hold.as_ref().map(|hold| &hold.holder).filter(|holder| self.is_for(&holder.id))
+    }
+}
+
+/// The resource of another service that owns or uses a port.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HoldRecord {
+    pub(crate) holder: photon_records::Holder,
+    /// Whether all nodes were known to be upgraded. The hold then applies even while one does not answer.
+    pub(crate) is_confirmed: bool,
 }
 
 /// A port's address and its subnet.
@@ -396,6 +420,9 @@ pub(crate) struct FloatingIpRecord {
     /// Its name in FlashDNS.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) dns_name: String,
+    /// The project that must own the name's zone. `None` if an operator gave the name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) dns_project: Option<String>,
     pub(crate) description: String,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Annotations::is_empty")]

@@ -126,6 +126,7 @@ pub(crate) fn port((network, subnet): (Uuid, Uuid), address: IpAddr, node: &str)
         is_dhcp_server: false,
         forwards: Vec::new(),
         bandwidth_mbps: None,
+        hold: None,
         claims: [].into(),
         network,
         name: String::new(),

@@ -126,6 +126,7 @@ fn node_needs_only_reachable_networks() {
     // A port in the unrelated network becomes reachable through a floating IP.
     let target = cloud.add_port(networks[3], "10.0.1.6", "host-2");
     let floating = FloatingIpRecord {
+        dns_project: None,
         dns_name: String::new(),
         network: networks[2].0,
         holder: cloud.add_system_port(networks[2], "203.0.113.10"),

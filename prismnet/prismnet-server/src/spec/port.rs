@@ -54,6 +54,7 @@ pub(crate) fn new_port(network: Uuid, mac: Mac, is_guarded: bool) -> PortRecord 
         is_dhcp_server: false,
         forwards: Vec::new(),
         bandwidth_mbps: None,
+        hold: None,
         dns_name: String::new(),
         stamp: Stamp::default(),
         notes: Annotations::default(),

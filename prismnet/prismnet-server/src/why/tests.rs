@@ -336,6 +336,7 @@ fn egress_needs_router_and_ingress_needs_floating_ip() {
     let address = ip("203.0.113.10");
     let target = Some(TargetRecord { port: fixture.web_1, address: ip("10.0.1.5"), router });
     let floating_ip = FloatingIpRecord {
+        dns_project: None,
         dns_name: String::new(),
         network: fixture.office.0,
         holder: fixture.router_port(fixture.office, address),

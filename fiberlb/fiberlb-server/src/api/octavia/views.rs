@@ -104,7 +104,8 @@ pub(super) fn balancer(status: ResourceStatus<'_>, pools: &AddressPools) -> Valu
         "vip_address": if proto.vip_address.is_empty() { WILDCARD_ADDRESS } else { proto.vip_address.as_str() },
         "vip_network_id": vip.map_or_else(|| placement_id("vip_network_id"), |vip| json!(vip.network)),
         "vip_subnet_id": vip.map_or_else(|| placement_id("vip_subnet_id"), |vip| json!(vip.subnet)),
-        "vip_port_id": note_or("vip_port_id", &proto.id),
+        // Clients look a port up unless its ID is empty. Only a load balancer in a subnet has one.
+        "vip_port_id": vip.map_or_else(|| note_or("vip_port_id", ""), |_| json!(proto.id)),
         "vip_qos_policy_id": null,
         "vip_vnic_type": "normal",
         "vip_sg_ids": [],

@@ -25,7 +25,9 @@ impl Client {
         self.log.set_status(reply.status());
         let is_head = pending.is_some_and(|pending| pending.is_head);
         let response = if is_head { reply.head() } else { reply.bytes() };
-        match self.transport.reply(reply.status(), reply.text(), response) {
+        let rewrite = pending.and_then(|pending| pending.rewrite.as_deref());
+        let response = super::routing::with_route_headers(response, &route, rewrite);
+        match self.transport.reply(reply.status(), reply.text(), &response) {
             Ok(()) => Next::Linger,
             Err(_disconnected) => Next::Close,
         }

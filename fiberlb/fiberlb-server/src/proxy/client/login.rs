@@ -7,7 +7,7 @@ use std::{future::poll_fn, net::IpAddr, pin::pin, rc::Rc, task::Poll, time::Dura
 use fiberlb_http::Request;
 use tokio::time::timeout;
 
-use super::{Client, LocalReply, Next, PendingRequest};
+use super::{Client, LocalReply, Next, PendingRequest, routing::with_route_headers};
 use crate::{
     handling::{AuthResponse, Credentials, Grant, HeadEdits, LocalResponse, Login},
     proxy::{Failure, Route, WorkerContext, auth_request::AuthRequest},
@@ -143,6 +143,7 @@ impl Client {
         pending.route.counters.record_response(response.status);
         self.log.set_status(response.status);
         let encoded = response.to_http1(pending.is_head, keeps_client);
+        let encoded = with_route_headers(&encoded, &pending.route, pending.rewrite.as_deref());
         let mut written = self.transport.reply(response.status, response.reason(), &encoded);
         if written.is_ok() {
             // A login page may not fit in the socket's buffer or the stream's window.

@@ -6,7 +6,9 @@ use fiberlb_http::{Request, Scheme, Version};
 
 use super::{Client, Next, PendingLogins, PendingRequest};
 use crate::{
-    handling::{ANONYMOUS, Handling, LocalResponse, PolicyDecision, forwarded_headers},
+    handling::{
+        ANONYMOUS, Handling, LocalResponse, PolicyDecision, forwarded_headers, with_listener_headers,
+    },
     metadata::handling::{RewriteRecord, WeightedPoolRecord},
     proxy::{Failure, frontend::Route, upload::Upload},
 };
@@ -24,6 +26,13 @@ impl<R> LocalReply<R> {
         let keep_alive = request.persists && request.version == Version::Http11;
         Self { response, upload, keep_alive }
     }
+}
+
+/// Adds a route's response headers to a response that no member has sent. `rewrite` is that of a policy, if any.
+pub(super) fn with_route_headers(response: &[u8], route: &Route, rewrite: Option<&RewriteRecord>) -> Vec<u8> {
+    let listener = &route.listener;
+    let hsts = listener.tls.as_ref().map_or("", |tls| &tls.hsts);
+    with_listener_headers(response, hsts, rewrite.or(listener.handling.rewrite.as_deref()))
 }
 
 /// Reads each weight once, because health checks change them concurrently.
@@ -78,7 +87,7 @@ impl Client {
     /// Routes a request. Unless it needs a login, also selects a member, and sends the request if a pooled
     /// connection is available.
     pub(super) fn start_request(&self, request: &Request<'_>) -> Result<PendingRequest, Failure> {
-        let listener_route = self.guard.frontend().route();
+        let listener_route = self.route_for(request);
         let handling = &listener_route.listener.handling;
         let upload = match Upload::new(request, self.transport.input.bytes(), handling) {
             Err(failure @ Failure::InvalidRequest(_)) => return Err(failure),
@@ -90,7 +99,8 @@ impl Client {
         // Only now, so that the access log shows which request was too large.
         let upload = upload?;
         let decision = self.route_request(request, client.ip(), &listener_route).and_then(|routing| {
-            let logins = handling.access_rules.as_ref().map(|rules| rules.check(request, client.ip()));
+            let rules = handling.access_rules.as_ref();
+            let logins = rules.map(|rules| rules.check(request, client.ip(), routing.1.as_deref()));
             Ok((routing, logins.transpose()?))
         });
         let ((route, rewrite), logins) = match decision {
@@ -220,7 +230,8 @@ impl Client {
         pending.route.counters.record_response(response.status);
         self.log.set_status(response.status);
         let encoded = response.to_http1(pending.is_head, keeps_client);
-        let written = self.transport.reply(response.status, response.message(), encoded.as_bytes());
+        let encoded = with_route_headers(encoded.as_bytes(), &pending.route, pending.rewrite.as_deref());
+        let written = self.transport.reply(response.status, response.message(), &encoded);
         self.finish_reply(pending, reply, keeps_client, written)
     }
 

@@ -1,15 +1,11 @@
 //! Adds and removes the TXT records of FiberLB's ACME DNS-01 challenges (RFC 8555 §8.4).
 
 use flashdns_proto::v1;
-use metadata_store::{MetadataStore as _, Version};
+use photon_records::Holder;
 use tonic::Status;
 
-use super::{Api, Location, TTL_S, parse_change, status};
-use crate::{
-    editor::{ATTEMPTS_MAX, EditError, back_off},
-    metadata::{decode, keys, records::RecordSetRecord},
-    plan::{self, Author, Precondition, Refused, SetChange},
-};
+use super::{Api, status};
+use crate::{editor::OwnedChange, owners::Purpose, plan::Author};
 
 pub(super) async fn set_challenge(
     api: &Api,
@@ -25,51 +21,20 @@ pub(super) async fn set_challenge(
     }
     let location = api.locate(&format!("_acme-challenge.{domain}")).await?;
     if !value.is_empty() {
-        let version = write(api, &location, &format!("\"{value}\""), remove, author).await?;
+        let record = format!("\"{value}\"");
+        let holder = Holder::new(&owner, "certificate order", "", "");
+        let mut owner = api.new_owner(&location, holder, Purpose::Challenge);
+        owner.challenged_unix_ms = author.at_unix_ms;
+        owner.sets.push(location.set("TXT", std::slice::from_ref(&record))?);
+        let change = if remove {
+            OwnedChange::RemoveChallenge(Some(&record))
+        } else {
+            OwnedChange::AddChallenge(&owner)
+        };
+        let version = api.editor.change_owned(&location.zone, &location.name, &change, &author).await?;
         api.wait_served(&location.zone, version).await;
     }
     let zone = api.editor.zone(&location.zone).await?;
     let (settings, _) = api.editor.settings(&zone).await?;
     Ok(v1::SetAcmeChallengeResponse { has_secondaries: !settings.secondaries.is_empty() })
-}
-
-/// A read-modify-write of the set, because several challenges can share a name.
-async fn write(
-    api: &Api,
-    location: &Location,
-    record: &str,
-    remove: bool,
-    author: Author,
-) -> Result<Version, Status> {
-    for attempt in 1..=ATTEMPTS_MAX {
-        let root = api.editor.zone(&location.zone).await?.zone.root;
-        let key = keys::record_set(root, &location.name.wire, "TXT");
-        let existing = api.editor.store().get(&key, Version::ABSENT).await.map_err(EditError::from)?;
-        let set: Option<RecordSetRecord> =
-            existing.as_ref().map(decode).transpose().map_err(EditError::from)?;
-        let mut data = set.map(|set| set.data).unwrap_or_default();
-        data.retain(|other| other != record);
-        data.extend((!remove).then(|| record.to_owned()));
-        let name = location.name.text.clone();
-        let r#type = "TXT".to_owned();
-        let set =
-            v1::RecordSetChange { name, r#type, ttl_s: TTL_S, data, keep_ttl: true, ..Default::default() };
-        let precondition =
-            existing.map_or(Precondition::Absent, |existing| Precondition::Present(existing.version));
-        let changes = vec![SetChange { precondition, ..parse_change(&location.zone, set)? }];
-        let request = plan::Request {
-            changes,
-            soa: None,
-            expected: Version::ABSENT,
-            author: author.clone(),
-            repeat: None,
-        };
-        match api.editor.change(&location.zone, &request).await {
-            Err(EditError::Refused(
-                Refused::Exists { .. } | Refused::Absent { .. } | Refused::SetVersion { .. },
-            )) => back_off(attempt).await,
-            result => return Ok(result?.version),
-        }
-    }
-    Err(EditError::Contended { zone: location.zone.text.clone() }.into())
 }

@@ -11,8 +11,11 @@ async fn import_keeps_records_that_it_does_not_own() {
     let cloud = Cloud::start().await;
     let admin = &cloud.admin;
     assert_eq!(cloud.import(admin, ZONE, "@ DNSKEY 256 3 13 AAAA\n@ CDS 1 13 9 00").await, Code::Ok);
-    let owned =
-        |name| v1::OwnedName { name: format!("{name}.{ZONE}"), addresses: vec!["192.0.2.7".to_owned()] };
+    let owned = |name| v1::OwnedName {
+        name: format!("{name}.{ZONE}"),
+        addresses: vec!["192.0.2.7".to_owned()],
+        ..Default::default()
+    };
     let message =
         v1::SetOwnedNamesRequest { owner: "fiberlb".to_owned(), names: ["shop", "*.apps"].map(owned).into() };
     let response = cloud.api.set_owned_names(request(admin, message)).await.unwrap().into_inner();

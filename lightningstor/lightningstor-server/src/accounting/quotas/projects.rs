@@ -85,6 +85,15 @@ impl ProjectQuotas {
         Ok(())
     }
 
+    /// Deletes the quota of a closed project.
+    pub(crate) async fn delete(&self, project: &str) -> Result<(), StoreError> {
+        let (version, _) = self.quota(project).await?;
+        if version != Version::ABSENT {
+            self.store.compare_and_delete(&keys::project_quota(project), version).await?;
+        }
+        Ok(())
+    }
+
     pub(crate) async fn quota(&self, project: &str) -> Result<(Version, Quota), StoreError> {
         match self.store.get(&keys::project_quota(project), Version::ABSENT).await? {
             Some(record) => Ok((record.version, record.decode()?)),

@@ -1,11 +1,12 @@
 //! Restores one zone into a running cloud. FlashDNS checks ownership and quotas, and switches in one commit.
 
-use std::{fmt::Write as _, time::Duration};
+use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use flashdns_proto::v1;
 use flashdns_records::{
     layout,
+    owners::NameOwner,
     zones::{RecordSetRecord, SoaRecord, ZoneRecord},
 };
 use metadata_store::Record;
@@ -99,11 +100,21 @@ async fn zone_file(backup: &Stores<'_>, zone: &ZoneRecord) -> Result<String> {
     let mut text = format!(
         "@ {ttl_s} IN SOA {primary} {mailbox} {serial} {refresh_s} {retry_s} {expire_s} {minimum_s}\n"
     );
+    let as_owner = |row: &Record| {
+        let owner: NameOwner = row.decode()?;
+        Ok(Some((owner.name.clone(), owner)))
+    };
+    let owners = backup.scan(&layout::name_owners(zone.id), as_owner).await?;
+    let owners: BTreeMap<String, NameOwner> = owners.into_values().collect();
     // As text, a large zone needs a fraction of the memory of its parsed records.
     let as_text = |row: &Record| {
-        let RecordSetRecord { name, rtype, ttl_s, data } = row.decode()?;
+        let set: RecordSetRecord = row.decode()?;
+        // Their owners write these records, if they still exist.
+        let owner = owners.get(&set.name.to_ascii_lowercase());
+        let owned = owner.map(|owner| owner.owned_records(&set)).unwrap_or_default();
+        let RecordSetRecord { name, rtype, ttl_s, data } = &set;
         let mut lines = String::new();
-        for record in data {
+        for record in data.iter().filter(|record| !owned.contains(record)) {
             writeln!(lines, "{name} {ttl_s} IN {rtype} {record}")?;
         }
         Ok(Some(lines))

@@ -97,6 +97,8 @@ pub(in crate::net) struct PortRow {
     port_security_enabled: bool,
     device_id: String,
     device_owner: String,
+    owner: String,
+    used_by: String,
     binding: Option<BindingRow>,
     dns_name: String,
     bandwidth_mbps: u32,
@@ -130,6 +132,8 @@ impl PortRow {
             port_security_enabled: port.port_security_enabled,
             device_id: port.device_id,
             device_owner: port.device_owner,
+            owner: port.owner,
+            used_by: port.used_by,
             binding: port.binding.map(BindingRow::from),
             dns_name: port.dns_name,
             bandwidth_mbps: port.bandwidth_mbps,
@@ -151,9 +155,17 @@ impl PortRow {
         addresses.collect::<Vec<_>>().join(", ")
     }
 
+    /// Describes the port's owner or user, and where it is attached.
+    fn attachment(&self) -> String {
+        let binding = self.binding.as_ref().map(BindingRow::describe).unwrap_or_default();
+        let parts = [self.owner.as_str(), &self.used_by, &binding];
+        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(", ")
+    }
+
     /// Whether this is a user port that is not attached.
     pub(in crate::net) fn is_detached(&self) -> bool {
-        self.binding.is_none() && !self.is_network_owned()
+        let is_held = !self.owner.is_empty() || !self.used_by.is_empty();
+        self.binding.is_none() && !is_held && !self.is_network_owned()
     }
 
     /// Whether the port belongs to a router or a floating IP. Such ports cannot be attached.
@@ -173,7 +185,7 @@ impl Row for PortRow {
             self.addresses(),
             self.mac_address.clone(),
             self.groups.clone(),
-            self.binding.as_ref().map(BindingRow::describe).unwrap_or_default(),
+            self.attachment(),
             state(self.admin_state_up),
         ]
     }

@@ -83,6 +83,8 @@ pub(in crate::vm) struct InstanceRow {
     start_order: u32,
     start_delay_s: u32,
     deletion_protection: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    broken_references: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     backup_schedule: Option<ScheduleRow>,
 }
@@ -141,6 +143,7 @@ impl InstanceRow {
             start_order: instance.start_order,
             start_delay_s: instance.start_delay_s,
             deletion_protection: instance.deletion_protection,
+            broken_references: instance.broken_references,
             backup_schedule: instance.backup_schedule.map(ScheduleRow::from),
         }
     }
@@ -193,6 +196,7 @@ impl InstanceRow {
             ("state", state),
             ("why", self.reason.clone()),
             ("next", hint),
+            ("broken", self.broken_references.join("; ")),
             ("node", self.machine.clone()),
             ("moving to", self.destination.clone()),
             ("processors", self.cpus.to_string()),

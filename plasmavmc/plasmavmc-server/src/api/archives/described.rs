@@ -13,8 +13,8 @@ use super::{Api, Messages, NewDisk, StagedDisks, parse_id, unknown_disk};
 use crate::{
     api::failure::may_have_happened,
     backups::{Description, restored_volume_id},
-    editor::{Author, EditError, RestoreArchived},
-    metadata::{keys::Kind, records::VolumeRecord},
+    editor::{Author, EditError, Editor, RestoreArchived},
+    metadata::{cleanups::Cleanup, keys::Kind, records::VolumeRecord},
     networks::SavedPort,
     spec::ImportedVolume,
 };
@@ -101,16 +101,26 @@ impl Api {
     ) -> Result<RestoreOutcome, Status> {
         let project = plan.change.saved.project.clone();
         let id = plan.change.id;
-        self.restore_ports(&mut plan).await?;
-        if let Err(status) = staged.publish(self.local_node()?.volumes()).await {
-            self.discard_restore(&plan.change).await?;
-            return Err(status);
-        }
-        if let Err(error) = self.editor.edit(&project, &author, &plan.change).await {
-            if !may_have_happened(&error) {
+        let has_ports = !plan.ports.is_empty();
+        let restore = async |editor: Editor| {
+            self.restore_ports(&mut plan).await?;
+            if let Err(status) = staged.publish(self.local_node()?.volumes()).await {
                 self.discard_restore(&plan.change).await?;
+                return Err(status);
             }
-            return Err(error.into());
+            if let Err(error) = editor.edit(&project, &author, &plan.change).await {
+                if !may_have_happened(&error) {
+                    self.discard_restore(&plan.change).await?;
+                }
+                return Err(error.into());
+            }
+            Ok(())
+        };
+        if has_ports {
+            let subject = format!("the restore of instance {id}");
+            self.undoing_failure(&project, &subject, Cleanup::UnusedPorts { instance: id }, restore).await?;
+        } else {
+            restore(self.editor.clone()).await?;
         }
         if plan.change.saved.instance.is_some() {
             let stored = self.editor.get(Kind::Instance, &project, id).await?;
@@ -136,7 +146,7 @@ impl Api {
         Ok(())
     }
 
-    /// Deletes the files and ports of a restore that certainly has no records.
+    /// Deletes the files of a restore that certainly has no records.
     async fn discard_restore(&self, change: &RestoreArchived) -> Result<(), Status> {
         for volume in change.volumes.values() {
             if !matches!(self.editor.owning_project(volume.id).await, Ok(None)) {
@@ -146,7 +156,6 @@ impl Api {
                 tracing::warn!(volume = %volume.id, error = %chain(&error), "a failed restore left an orphan");
             }
         }
-        self.clean_up_ports(&change.saved.project, change.id, &change.nics).await;
         Ok(())
     }
 }

@@ -125,7 +125,9 @@ fn edit_error_code(error: &EditError) -> Option<Code> {
         EditError::Exists { .. } => Code::InvalidParameterValue,
         EditError::ClientTokenReused { .. } => Code::IdempotentParameterMismatch,
         EditError::InUse { kind: Kind::Volume, .. } => Code::VolumeInUse,
-        EditError::InUse { .. } | EditError::NodeInUse { .. } => Code::DependencyViolation,
+        EditError::InUse { .. } | EditError::Held(_) | EditError::NodeInUse { .. } => {
+            Code::DependencyViolation
+        }
         EditError::Deleting(_)
         | EditError::NotDeleted
         | EditError::InstanceOff

@@ -41,10 +41,10 @@ async fn anti_affinity_holds_under_concurrent_launches() {
         assert_eq!(stored.record.members, members.into());
         destroy(&editor_b, "shop", created.instance).await;
     }
-    let error = edit_error(&editor_a, "shop", &DeleteGroup { id }).await;
+    let error = edit_error(&editor_a, "shop", &DeleteGroup { id, is_forced: false }).await;
     assert_eq!(error, format!("the group is in use by instance {first}; delete that first"));
     destroy(&editor_a, "shop", first).await;
-    edit(&editor_a, "shop", &DeleteGroup { id }).await.unwrap();
+    edit(&editor_a, "shop", &DeleteGroup { id, is_forced: false }).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -57,7 +57,7 @@ async fn deleted_image_is_hidden_but_kept_while_in_use() {
         let key = keys::object(Kind::Image, "office", id);
         assert!(cloud.records().await.iter().any(|(stored, _)| *stored == key));
         tokio::join!(destroy(&editor_a, "shop", first), destroy(&editor_b, "bank", second));
-        let remaining: Vec<String> = cloud.records().await.into_iter().map(|(key, _)| key).collect();
+        let remaining = cloud.keys_after_cleanup().await;
         let projects = ["bank", "office", "shop"].map(keys::project);
         let expected = [keys::host("host-1")].into_iter().chain(projects).chain([keys::reserved("host-1")]);
         assert_eq!(remaining, expected.collect::<Vec<_>>());

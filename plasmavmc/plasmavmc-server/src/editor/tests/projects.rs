@@ -42,7 +42,7 @@ async fn project_closes_only_when_empty() {
         assert!(edit(&editor, "shop", &close(is_dry_run)).await.unwrap());
     }
     assert!(edit_error(&editor, "shop", &create).await.starts_with("the project is being deleted"));
-    let remaining: Vec<String> = cloud.records().await.into_iter().map(|(key, _)| key).collect();
+    let remaining = cloud.keys_after_cleanup().await;
     assert_eq!(remaining, [keys::host("host-1"), keys::project("shop")]);
     let limits = HashMap::from([("disks".to_owned(), 1)]);
     assert!(edit_error(&editor, "shop", &LimitProject { limits: &limits }).await.starts_with("limits: "));

@@ -52,7 +52,7 @@ async fn template_outlives_deleted_image() {
     edit(&editor, "shop", &delete).await.unwrap();
     assert!(edit_error(&editor, "shop", &delete).await.starts_with("there is no template "));
     destroy(&editor, "shop", instance).await;
-    let remaining: Vec<String> = cloud.records().await.into_iter().map(|(key, _)| key).collect();
+    let remaining = cloud.keys_after_cleanup().await;
     assert_eq!(remaining, [keys::host("host-1"), keys::project("shop"), keys::reserved("host-1")]);
 }
 

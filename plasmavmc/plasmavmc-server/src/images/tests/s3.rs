@@ -109,6 +109,11 @@ impl S3State {
         let xml = |text: &str| (200, String::new(), text.as_bytes().to_vec());
         let bucket = path.split('/').nth(1).unwrap_or_default().to_owned();
         let part = query.split('&').find_map(|pair| pair.strip_prefix("partNumber=")?.parse::<u32>().ok());
+        if method == "GET" && query.contains("uploads") {
+            let keys = self.parts.keys().filter_map(|(path, _)| path.splitn(3, '/').nth(2));
+            let entry = |key: &str| format!("<Upload><Key>{key}</Key><UploadId>1</UploadId></Upload>");
+            return xml(&format!("<Uploads>{}</Uploads>", keys.map(entry).collect::<String>()));
+        }
         if path.matches('/').count() == 1 {
             self.buckets.insert(bucket);
             return xml("");

@@ -85,6 +85,7 @@ fn translate(error: &EditError) -> Option<Translation> {
         EditError::InUse { kind, by: used_by, .. } => {
             (conflict, in_use_exception(*kind), ports_in_use_message(*kind, used_by))
         }
+        EditError::Held(_) => (conflict, in_use_exception(Kind::Port), None),
         EditError::VersionMismatch { .. } => {
             (StatusCode::PRECONDITION_FAILED, "RevisionNumberConstraintFailed", None)
         }

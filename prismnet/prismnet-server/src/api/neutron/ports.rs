@@ -276,7 +276,7 @@ impl Resource for Port {
 
     async fn delete(call: &Call<'_>, id: String) -> Result<(), Fault> {
         let request =
-            DeletePortRequest { project: String::new(), port: id, expected_version: call.expected_version };
+            DeletePortRequest { port: id, expected_version: call.expected_version, ..Default::default() };
         call.api.delete_port(call.context.request(request)).await?;
         Ok(())
     }

@@ -68,6 +68,7 @@ impl TestCloud {
         let nodes = Machines::follow(&store, keys::NODES, Arc::new(|_: &str| false));
         let records = Editor::new(store.clone(), AddressCache::follow(&store));
         let api = Api {
+            changed_projects: photon_records::ChangedProjects::default(),
             isolation: photon_runtime::feature_level::FeatureGate::open(),
             lan_networks: photon_runtime::feature_level::FeatureGate::open(),
             dns: photon_addresses::dns::Publisher::default(),

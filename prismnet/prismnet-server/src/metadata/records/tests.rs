@@ -92,6 +92,7 @@ fn network_and_routing_record_encodings_are_stable() {
     let target = TargetRecord { port: id, address: "10.0.0.5".parse().unwrap(), router: id };
     assert_encoding(
         &FloatingIpRecord {
+            dns_project: None,
             dns_name: String::new(),
             network: id,
             holder: id,
@@ -109,6 +110,7 @@ fn network_and_routing_record_encodings_are_stable() {
 fn port_encoding_is_stable() {
     let port = |plug, pairs, dns_name: &str| PortRecord {
         bandwidth_mbps: None,
+        hold: None,
         alias: None,
         claim_macs: BTreeMap::new(),
         link_local: BTreeSet::new(),
