@@ -40,6 +40,7 @@ mod objects;
 mod one_cloud;
 mod openstack;
 mod overload;
+mod owners;
 mod patroni;
 mod placement;
 mod power_cuts;

@@ -1,4 +1,4 @@
-//! Runs the files in `examples/`. The OpenTofu example is in `systems`.
+//! Runs the files in `examples/`. The OpenTofu examples are in `systems` and `owners`.
 
 use std::{
     env,

@@ -2,7 +2,7 @@
 # Pebble as the CA of a running cloud, chosen with the CLI. Its TLS-ALPN-01 validation goes to a closed port, as
 # if a CDN terminated TLS.
 # shellcheck source=/dev/null
-. "$(dirname "$0")/site.sh"
+. "$(dirname "$0")/../balancing/site.sh"
 
 # enable_pebble DNS_PORT
 enable_pebble() {

@@ -5,7 +5,7 @@
 
 # run_server member|auth PORT
 run_server() {
-    nsenter --net=/run/netns/pc python3 "$(dirname "$0")/access_servers.py" "$@" &> "$1.err" &
+    nsenter --net=/run/netns/pc python3 "$(dirname "$0")/../balancing/access_servers.py" "$@" &> "$1.err" &
     # shellcheck disable=SC2034 # It is common.sh's.
     pids[$1]=$!
     eventually curl -sS -o /dev/null "http://192.168.1.20:$2/"

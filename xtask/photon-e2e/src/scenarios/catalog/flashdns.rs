@@ -14,6 +14,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Embedded    5 zone_files::zone_file_import_matches_bind "dig named-compilezone",
     Gate Flaredb    10 public_dns::knot_and_bind_follow_a_changing_zone "root ip jq python3 dig nsupdate knotd named named-compilezone nft iptables qemu-system-x86_64 qemu-img",
     Gate Flaredb    15 public_dns::nsupdate_and_certbot_stay_within_their_keys "root ip curl openssl dig nsupdate named certbot pebble nft iptables qemu-system-x86_64 qemu-img",
+    Full Flaredb    60 owners::octodns_syncs_a_zone_around_a_site "root ip curl dig jq nginx openssl pebble python3",
     Full Flaredb    33 isolation::projects_manage_their_own_zones "root ip jq dig nsupdate openssl socat nft",
     Full Flaredb    98 public_dns::unbound_validates_through_rollovers_and_an_outage "root ip jq dig nsupdate unbound",
     Full Flaredb    86 public_dns::signed_zone_and_secondary_survive_restores "root ip jq curl dig delv knotd",

@@ -10,7 +10,7 @@ create() {
     photon dns zone import "$1" small.zone
 }
 # has_record ZONE NAME TYPE [DATA]
-has_record() { photon dns zone export "$1" | grep -i "^$2\. [0-9]* IN $3 ${4:-}"; }
+has_record() { photon dns zone export "$1" | sed "s/^; //" | grep -i "^$2\. [0-9]* IN $3 ${4:-}"; }
 has_current_ds() { has_record "$1" "$2" DS "$(dnssec .ds "$2")"; }
 is_steady() { dnssec '[.keys[].state] == ["active", "active"]' "$1"; }
 resolves() { [[ $(resolve "www.$child" "n$RANDOM.$child" | sed 's/ ad//' | xargs) == 'NOERROR NXDOMAIN' ]]; }

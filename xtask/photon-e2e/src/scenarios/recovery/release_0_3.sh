@@ -68,8 +68,9 @@ check_append_only_key() {
     prints AccessDenied cat body
 }
 
-# Prints a zone's records without the SOA serial, which rises when signatures are refreshed.
-normalize_zone() { awk '/^;/ { next } $4 == "SOA" { $7 = "" } { print }' | sort; }
+# Prints a zone's records without the SOA serial, which rises when signatures are refreshed. Managed records are
+# exported as comments.
+normalize_zone() { sed 's/^; \(.*\) ; managed by .*/\1/' | awk '/^;/ { next } $4 == "SOA" { $7 = "" } { print }' | sort; }
 
 check_dns() {
     local zone
@@ -105,6 +106,9 @@ check_deliveries() {
 }
 
 check_instance() {
+    prints 'instance ' photon net port list
+    refused 'instance ' photon net port delete one
+    eventually prints 'instance one' photon net port list
     photon vm export one one.raw
     prints "$(cat "$released/one.sha256")" sha256sum one.raw
     photon vm volume export data data.raw

@@ -22,6 +22,8 @@ for file in released.glob("*.json"):
             then["hardware"].setdefault("os", "OTHER")
         for name in then.keys() - STATUS:
             may_rise = has_restored_disks and file.name.startswith("vm") and name in COUNTERS
+            # The upgrade stores the owner in the record of an instance's port.
+            may_rise |= file.name == "net-port.json" and name == "version" and bool(now["owner"])
             is_intact = now[name] >= then[name] if may_rise else now[name] == then[name]
             assert is_intact, (file.name, name, then[name], now[name])
 
