@@ -27,7 +27,8 @@ READS = re.compile(
 DATA_PATHS = re.compile(r".*\.(KvCas|KvRaw)/.*")
 # Only a denial of these is recorded.
 BULK = {"Import", "PreserveVersion", "RestoreVersion", "WriteData"}
-SECRET_FIELDS = re.compile(".*(secret|pass(word|phrase)|private_key|user_data).*|url|key")
+# `secret_kind` holds the name of a kind, such as `gossip-key`.
+SECRET_FIELDS = re.compile("(?!secret_kind$).*(secret|pass(word|phrase)|private_key|user_data).*|url|key")
 UUID = "0190a3c2-7b1e-7c3d-8e4f-5a6b7c8d9e0f"
 problems = []
 

@@ -41,7 +41,9 @@ refused "$taken" as b lb site add A.sites.example. --member 192.168.1.21:80
 refused "$taken" as a lb site add b.sites.example --member 192.168.1.20:80
 refused "$taken" as b lb certificate create copy --acme a.sites.example
 refused "$taken" as b lb create copy --listen 8443 --certificate own.pem --key own.key
-refused "$taken" as b lb listener update b.sites.example-443 --host '*.sites.example'
+refused "$taken" as b lb listener update b.sites.example-443 --host a.sites.example
+refused "$taken" as b lb listener update catch-all-80 --host '*.sites.example'
+refused 'another project' as b lb site update b.sites.example --host '*.sites.example'
 refused "$taken" as b lb policy create catch-all-80 --if 'host = a.sites.example' --to-pool catch-all
 as b lb delete catch-all --cascade
 

@@ -29,7 +29,8 @@ eventually is_steady $child
 start_unbound "$(dnssec .ds test)" 192.168.1.10
 is_secure $child
 prints 'NOERROR' resolve www.example.test
-photon dns zone export test > old.zone
+# Earlier releases exported the delegation as ordinary records.
+photon dns zone export test | sed 's/^; \(.*\) ; managed by .*/\1/' > old.zone
 backup=$(photon -o json backup create "$PWD/backups" --data n1 --passphrase-file passphrase | jq -er .location)
 
 keep_checking is_secure $child
