@@ -256,7 +256,9 @@ mod tests {
 
     #[test]
     fn closed_port_is_reported_as_unreachable() {
-        let closed_port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let reservation = tokio::net::TcpSocket::new_v4().unwrap();
+        reservation.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let closed_port = reservation.local_addr().unwrap();
         let result = CaPin([0; 32]).authority_pem(closed_port);
         assert!(matches!(result, Err(CaDiscoveryError::Unreached { .. })), "{result:?}");
     }

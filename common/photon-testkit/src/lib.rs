@@ -1,5 +1,5 @@
-//! Helpers for crate tests: polling, time budgets, a test CA, a small disk, an API fixture, and checks that
-//! apply to every server.
+//! Helpers for crate tests: polling, time budgets, free ports, a test CA, a small disk, an API fixture, and
+//! checks that apply to every server.
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a helper fails its test by panicking")]
 
@@ -9,9 +9,11 @@ pub mod budget;
 pub mod disk;
 pub mod members;
 pub mod monitoring;
+mod ports;
 pub mod program;
 mod tier;
 mod wait;
 
+pub use ports::free_address;
 pub use tier::cases;
 pub use wait::{TIMEOUT, wait_for, wait_until};

@@ -1,12 +1,6 @@
 //! A cloud for one test: a CA, certificates, nodes that run in this process, and etcd clients.
 
-use std::{
-    collections::BTreeSet,
-    iter::repeat_with,
-    net::{SocketAddr, TcpListener},
-    ops::Deref,
-    sync::Mutex,
-};
+use std::{net::SocketAddr, ops::Deref};
 
 use chainfire_proto::etcdserverpb::{
     PutRequest, RangeRequest, RangeResponse, StatusRequest, cluster_client::ClusterClient,
@@ -23,7 +17,7 @@ use photon_runtime::{
 use photon_testkit::authority::Authority;
 use tonic::{Status, transport::Channel};
 
-pub(crate) use photon_testkit::{TIMEOUT, wait_for};
+pub(crate) use photon_testkit::{TIMEOUT, free_address, wait_for};
 
 pub(crate) struct Cloud {
     authority: Authority,
@@ -43,18 +37,6 @@ pub(crate) struct Running {
     pub(crate) process: Process,
     pub(crate) config: Config,
     pub(crate) channel: Channel,
-}
-
-/// Returns an unused address, never the same one twice. The port is below the ephemeral range, so an outgoing
-/// connection cannot take it before the node binds it.
-pub(crate) fn free_address() -> SocketAddr {
-    static GIVEN: Mutex<BTreeSet<SocketAddr>> = Mutex::new(BTreeSet::new());
-    // Concurrent tests are processes with nearby PIDs, so this gives each its own port range.
-    let first = 10_000 + u16::try_from(std::process::id() % 20).unwrap() * 1_000;
-    let random_address = || SocketAddr::from(([127, 0, 0, 1], rand::random_range(first..first + 1_000)));
-    let mut allocated = GIVEN.lock().unwrap();
-    let mut candidates = repeat_with(random_address).take(1_000);
-    candidates.find(|address| TcpListener::bind(address).is_ok() && allocated.insert(*address)).unwrap()
 }
 
 impl Cloud {

@@ -30,10 +30,11 @@ async fn bind_error_names_config_key() {
 async fn port_is_free_again_after_the_service_failed_to_start() {
     let cloud = Cloud::new();
     let mut config = cloud.config("failing");
-    config.server.listen = {
-        let free = TcpListener::bind("127.0.0.1:0").unwrap();
-        free.local_addr().unwrap()
-    };
+    // A socket that does not listen keeps other tests off the port, but lets the service bind it.
+    let reservation = tokio::net::TcpSocket::new_v4().unwrap();
+    reservation.set_reuseaddr(true).unwrap();
+    reservation.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    config.server.listen = reservation.local_addr().unwrap();
     config.probe.fail = true;
     assert_eq!(start_error(config.clone()).await.to_string(), "the disk is on fire");
     config.probe.fail = false;

@@ -280,10 +280,8 @@ mod tests {
     #[tokio::test]
     async fn udp_check_passes_unless_port_is_closed() {
         let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let closed = UdpSocket::bind("127.0.0.1:0").unwrap();
         let silent_address = silent.local_addr().unwrap();
-        let closed_address = closed.local_addr().unwrap();
-        drop(closed);
+        let closed_address = photon_testkit::free_address();
         let udp = |timeout_ms| Check {
             timeout: Duration::from_millis(timeout_ms),
             transport: CheckTransport::Udp,

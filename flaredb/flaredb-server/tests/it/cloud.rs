@@ -1,9 +1,6 @@
 //! The test environment: a CA, certificates, tokens, in-process nodes, and clients for each role.
 
-use std::{
-    net::{SocketAddr, TcpListener},
-    ops::Deref,
-};
+use std::{net::SocketAddr, ops::Deref};
 
 use flaredb_client::{ClientConfig, RdbClient, Tls};
 use flaredb_proto::v1::{CreateNamespaceRequest, NamespaceMode};
@@ -15,7 +12,7 @@ use photon_runtime::{ClientTls, Process, StartError, TlsConfig, Token, client::B
 use photon_testkit::authority::Authority;
 use tonic::{service::interceptor::InterceptedService, transport::Channel};
 
-pub(crate) use photon_testkit::wait_for;
+pub(crate) use photon_testkit::{free_address, wait_for};
 
 /// A connection with credentials.
 pub(crate) type Caller = InterceptedService<Channel, BearerToken>;
@@ -39,11 +36,6 @@ impl Deref for Cloud {
 pub(crate) struct RunningNode {
     pub(crate) process: Process,
     pub(crate) endpoint: String,
-}
-
-/// An address that nothing listens on at the moment.
-pub(crate) fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
 }
 
 fn member(id: u64, address: SocketAddr) -> InitialMember {

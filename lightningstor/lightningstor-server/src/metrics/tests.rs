@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::{Read as _, Write as _},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpStream},
     time::Duration,
 };
 
@@ -45,7 +45,7 @@ fn list_buckets_unsigned(s3: SocketAddr) -> String {
 async fn metrics_match_dashboard_and_count_requests() {
     let dir = TempDir::new().unwrap();
     // The listener is dropped immediately, which frees the port.
-    let s3 = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let s3 = photon_testkit::free_address();
     let process = Box::pin(Process::start::<LightningStor>(config(&dir, s3))).await.unwrap();
     let mut readiness = process.health().watch();
     let ready = readiness.wait_for(|readiness| readiness.is_ready());

@@ -1,7 +1,5 @@
 //! Tests `photon status` against a `photon-runtime` server with TLS and token authentication.
 
-use std::net::TcpListener;
-
 use crate::{
     flashdns,
     photon::{CommandOutput, Home},
@@ -28,7 +26,7 @@ async fn status_lists_processes_and_fails_if_any_is_not_ready() {
     assert!(output.stdout.contains("flashdns/1") && output.stdout.contains("ready"), "{}", output.stdout);
 
     process.health().condition("metadata").not_ready("no answer for 31 s");
-    let unused_address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let unused_address = photon_testkit::free_address();
     let dead_endpoint = format!("https://{unused_address}");
     home.run_ok(&[&set[..], &["--flashdns-endpoint", &dns, "--flaredb-endpoint", &dead_endpoint]].concat());
     let (home, output) = photon(home, &["--output", "json", "status"]).await;
