@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use plasmavmc_proto::v1::InterfaceSpec;
 use prismnet_proto::v1::Binding;
-use tokio::{net::TcpListener, task::JoinSet};
+use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use self::prismnet::{FakePrismNet, serve};
@@ -118,10 +118,7 @@ async fn discarding_deletes_created_ports_and_releases_claimed_ones() {
 
 #[tokio::test]
 async fn unreachable_prismnet_error_includes_url() {
-    // Get an address that has no listener.
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let api = format!("http://{}", listener.local_addr().unwrap());
-    drop(listener);
+    let api = format!("http://{}", photon_testkit::free_address());
     let channel = Channel::from_shared(api.clone()).unwrap().connect_lazy();
     let networks = Networks { channel, api, tls: ClientTls::default() };
     let error = networks.create_ports("shop", Uuid::now_v7(), "web", &[]).await.unwrap_err();
