@@ -8,11 +8,13 @@ mod probe;
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    mem,
     sync::Arc,
     time::Duration,
 };
 
 use fiberlb_balance::{Checker, Member};
+use imbl::OrdMap;
 use photon_runtime::{Budget, open_files};
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -23,6 +25,7 @@ use uuid::Uuid;
 
 pub(crate) use self::metrics::HealthMetrics;
 use crate::{
+    maps::changed_keys,
     plan::{Plan, Pool, Target},
     reports::Reports,
 };
@@ -62,6 +65,8 @@ struct CheckResult {
 pub(crate) struct Checks {
     /// The origin of the times passed to checkers.
     started_at: Instant,
+    /// The pools of the last plan.
+    applied: OrdMap<Uuid, Arc<Pool>>,
     pools: BTreeMap<Uuid, PoolState>,
     /// The time of each pool's next checker step, earliest first.
     schedule: BTreeSet<(Duration, Uuid)>,
@@ -90,6 +95,7 @@ impl Checks {
         let running_max = usize::try_from((open_files::limit() / 8).min(CHECKS_MAX)).unwrap_or(usize::MAX);
         Self {
             started_at: Instant::now(),
+            applied: OrdMap::new(),
             pools: BTreeMap::new(),
             schedule: BTreeSet::new(),
             running: JoinSet::new(),
@@ -136,11 +142,14 @@ impl Checks {
     /// Switches to the pools of `plan`. Pools that remain keep their health state.
     fn apply_plan(&mut self, plan: &Plan) {
         let now = self.now();
-        self.pools.retain(|id, _| plan.pools.contains_key(id));
-        self.metrics.retain(plan);
-        for (id, pool) in &plan.pools {
-            match self.pools.entry(*id) {
-                Entry::Occupied(existing) if Arc::ptr_eq(&existing.get().pool, pool) => continue,
+        let previous = mem::replace(&mut self.applied, plan.pools.clone());
+        for id in changed_keys(&previous, &plan.pools) {
+            let Some(pool) = plan.pools.get(&id) else {
+                self.pools.remove(&id);
+                self.metrics.remove_pool(id);
+                continue;
+            };
+            match self.pools.entry(id) {
                 Entry::Occupied(existing) => {
                     let existing = existing.into_mut();
                     existing.pool = Arc::clone(pool);
@@ -153,7 +162,7 @@ impl Checks {
                     entry.insert(PoolState { pool, checker, down, step_at: None });
                 }
             }
-            self.step(*id);
+            self.step(id);
         }
     }
 

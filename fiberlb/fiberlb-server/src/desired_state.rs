@@ -7,8 +7,14 @@ mod checkpoint;
 mod isolation;
 mod unreadable;
 
-use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    net::SocketAddr,
+    sync::Arc,
+};
 
+use imbl::OrdMap;
 use metadata_store::{StoreError, Version, decode};
 use photon_runtime::errors::chain;
 use serde::{Deserialize, Serialize};
@@ -19,25 +25,28 @@ pub(crate) use self::unreadable::UnreadableRecords;
 use crate::{
     codes::Codes,
     handling::compile_regex,
+    maps::changed_keys,
     metadata::{
+        acme::OrderRecord,
         addresses::AddressPools,
         handling::{Comparison, PartRecord},
         keys::{self, ParsedKey},
         records::{BalancerRecord, CertificateRecord, CheckRecord, ListenerRecord, MemberRecord, PoolRecord},
+        tls::Purpose,
     },
 };
 
-/// All records that the data plane needs. Clones are cheap because they share the pools.
+/// All records that the data plane needs. Clones are cheap because they share unchanged records.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DesiredState {
     /// The version of the last revision that changed this state.
     pub(crate) version: Version,
-    pub(crate) balancers: BTreeMap<Uuid, BalancerRecord>,
+    pub(crate) balancers: OrdMap<Uuid, BalancerRecord>,
     /// The projects of load balancers and certificates.
-    pub(crate) projects: BTreeMap<Uuid, String>,
-    pub(crate) listeners: BTreeMap<Uuid, ListenerRecord>,
-    pub(crate) pools: BTreeMap<Uuid, Arc<DesiredPool>>,
-    pub(crate) certificates: BTreeMap<Uuid, Arc<CertificateRecord>>,
+    pub(crate) projects: OrdMap<Uuid, String>,
+    pub(crate) listeners: OrdMap<Uuid, ListenerRecord>,
+    pub(crate) pools: OrdMap<Uuid, Arc<DesiredPool>>,
+    pub(crate) certificates: OrdMap<Uuid, Arc<CertificateRecord>>,
     pub(crate) address_pools: AddressPools,
     pub(crate) isolation: Isolation,
     /// The records that are outdated here because their latest revision could not be decoded.
@@ -96,6 +105,31 @@ impl DesiredState {
     /// The project of a load balancer; empty after a start from the checkpoint of an earlier release.
     pub(crate) fn project_of(&self, balancer: Uuid) -> &str {
         self.projects.get(&balancer).map_or("", String::as_str)
+    }
+
+    /// The load balancers, listeners, pools and certificates that were created, changed or deleted.
+    pub(crate) fn changed_since(&self, previous: &Self) -> BTreeSet<Uuid> {
+        let changes = [
+            changed_keys(&previous.balancers, &self.balancers),
+            changed_keys(&previous.projects, &self.projects),
+            changed_keys(&previous.listeners, &self.listeners),
+            changed_keys(&previous.pools, &self.pools),
+            changed_keys(&previous.certificates, &self.certificates),
+        ];
+        changes.into_iter().flatten().collect()
+    }
+
+    /// The certificates that a listener or a pool needs.
+    pub(crate) fn certificates_used_by(&self, id: Uuid) -> impl Iterator<Item = (Uuid, Purpose)> {
+        let listener = self.listeners.get(&id).and_then(|listener| listener.certificates.as_ref());
+        let pool = self.pools.get(&id).and_then(|pool| pool.record.as_ref());
+        let pool_refs = pool.filter(|pool| pool.tls.is_enabled).map(|pool| pool.tls.certificate_refs());
+        listener.map(|served| served.certificate_refs()).into_iter().chain(pool_refs).flatten()
+    }
+
+    /// The pending ACME order of a certificate.
+    pub(crate) fn order(&self, certificate: Uuid) -> Option<&OrderRecord> {
+        self.certificates.get(&certificate)?.acme.as_ref()?.order.as_ref()
     }
 
     /// True if any readable revision of this load balancer, listener, pool or certificate is present.

@@ -15,9 +15,10 @@ pub(crate) mod rewrite;
 mod rule;
 mod view;
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc};
 
 use fiberlb_http::{Forwarded, Request, Scheme};
+use imbl::OrdMap;
 use uuid::Uuid;
 
 pub(crate) use self::{
@@ -72,7 +73,7 @@ impl Handling {
     pub(crate) fn from_record(
         previous: Option<&Self>,
         record: &HandlingRecord,
-        pools: &BTreeMap<Uuid, Arc<Pool>>,
+        pools: &OrdMap<Uuid, Arc<Pool>>,
     ) -> Self {
         let access = previous.and_then(|previous| previous.access.as_ref());
         let policies = previous.and_then(|previous| previous.policies.as_ref());

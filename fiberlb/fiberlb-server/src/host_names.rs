@@ -10,6 +10,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
+    sync::Arc,
 };
 
 use photon_projects::{DomainGrants, domains::normalize};
@@ -17,6 +18,7 @@ use uuid::Uuid;
 
 use crate::{
     desired_state::DesiredState,
+    maps::MultiMap,
     metadata::{
         handling::{ActionRecord, Comparison, PartRecord},
         keys::Kind,
@@ -44,115 +46,124 @@ pub(crate) enum Conflict {
     Used,
 }
 
-type Index = BTreeMap<String, BTreeSet<NameUse>>;
+/// The normalized names of one resource.
+type ResourceNames = BTreeMap<String, NameUse>;
 
-/// The host names in use, and the domain grants.
-#[derive(Debug, Default)]
+/// Returns the names in an uploaded certificate.
+type SubjectNames<'a> = &'a dyn Fn(Uuid) -> Vec<String>;
+
+/// The names that a load balancer, certificate or listener uses.
+pub(crate) fn names_of(state: &DesiredState, id: Uuid, subject_names: SubjectNames<'_>) -> ResourceNames {
+    let name_use =
+        |kind, owner| NameUse { id, kind, project: state.project_of(owner).to_owned(), is_explicit: false };
+    if let Some(balancer) = state.balancers.get(&id) {
+        return normalized(balancer.dns_names().map(|(name, _)| name), &name_use(Kind::Balancer, id));
+    }
+    if let Some(acme) = state.certificates.get(&id).and_then(|certificate| certificate.acme.as_ref()) {
+        return normalized(&acme.hosts, &name_use(Kind::Certificate, id));
+    }
+    // Names in a private subnet concern no other project.
+    let is_public = |listener: &&ListenerRecord| {
+        state.balancers.get(&listener.balancer).is_some_and(|balancer| balancer.vip.is_none())
+    };
+    let Some(listener) = state.listeners.get(&id).filter(is_public) else { return ResourceNames::new() };
+    let mut hosts = listener.handling.host_names.clone();
+    let is_explicit = !hosts.is_empty();
+    if !is_explicit {
+        let is_uploaded = |id: &Uuid| state.certificates.get(id).is_some_and(|record| record.acme.is_none());
+        let certificates = listener.certificates.iter().flat_map(|served| served.all());
+        hosts.extend(certificates.filter(is_uploaded).flat_map(subject_names));
+        hosts.extend(routed_hosts(listener));
+        hosts.retain(|host| is_qualified(host));
+    }
+    normalized(hosts, &NameUse { is_explicit, ..name_use(Kind::Listener, listener.balancer) })
+}
+
+fn normalized(names: impl IntoIterator<Item = impl AsRef<str>>, name_use: &NameUse) -> ResourceNames {
+    // An older checkpoint lacks some projects, and no project owns a top-level domain by using it.
+    let can_own =
+        |name: &String| !name_use.project.is_empty() && (!name.starts_with('*') || is_qualified(name));
+    let names = names.into_iter().map(|name| normalize(name.as_ref()));
+    names.filter(can_own).map(|name| (name, name_use.clone())).collect()
+}
+
+/// The host names in use, and the domain grants. Cheap to clone.
+#[derive(Debug, Clone, Default)]
 pub(crate) struct HostNames {
-    by_name: Index,
+    by_name: MultiMap<String, NameUse>,
     /// Uses by parent domain, which groups the names that one wildcard matches.
-    by_parent: Index,
-    /// The number of names that each project uses.
-    counts: BTreeMap<String, u64>,
-    /// The projects that use a name or have a grant.
-    owners: BTreeSet<String>,
-    /// The projects that have a grant or an explicit use.
-    explicit_owners: BTreeSet<String>,
-    grants: DomainGrants,
+    by_parent: MultiMap<String, NameUse>,
+    /// The names that each project uses.
+    by_project: MultiMap<String, String>,
+    /// Each project's listeners that have explicit uses.
+    explicit_users: MultiMap<String, Uuid>,
+    grants: Arc<DomainGrants>,
 }
 
 impl HostNames {
-    /// `subject_names` returns the names in an uploaded certificate.
-    pub(crate) fn collect(state: &DesiredState, subject_names: &dyn Fn(Uuid) -> Vec<String>) -> Self {
-        let grants = state.isolation.grants.clone();
-        let owners: BTreeSet<String> = grants.iter().map(|grant| grant.project.to_owned()).collect();
-        let mut names = Self { grants, explicit_owners: owners.clone(), owners, ..Self::default() };
-        let name_use = |kind, id, owner| NameUse {
-            id,
-            kind,
-            project: state.project_of(owner).to_owned(),
-            is_explicit: false,
-        };
-        for (&id, balancer) in &state.balancers {
-            for (name, _) in balancer.dns_names() {
-                names.insert(name, name_use(Kind::Balancer, id, id));
-            }
-        }
-        for (&id, certificate) in &state.certificates {
-            for host in certificate.acme.iter().flat_map(|acme| &acme.hosts) {
-                names.insert(host, name_use(Kind::Certificate, id, id));
-            }
-        }
-        for (&id, listener) in &state.listeners {
-            // Names in a private subnet concern no other project.
-            if state.balancers.get(&listener.balancer).is_none_or(|balancer| balancer.vip.is_some()) {
-                continue;
-            }
-            let mut hosts = listener.handling.host_names.clone();
-            let is_explicit = !hosts.is_empty();
-            if !is_explicit {
-                let is_uploaded =
-                    |id: &Uuid| state.certificates.get(id).is_some_and(|record| record.acme.is_none());
-                let certificates = listener.certificates.iter().flat_map(|served| served.all());
-                hosts.extend(certificates.filter(is_uploaded).flat_map(subject_names));
-                hosts.extend(routed_hosts(listener));
-                hosts.retain(|host| is_qualified(host));
-            }
-            for host in hosts {
-                names.insert(
-                    &host,
-                    NameUse { is_explicit, ..name_use(Kind::Listener, id, listener.balancer) },
-                );
-            }
+    pub(crate) fn collect(state: &DesiredState, subject_names: SubjectNames<'_>) -> Self {
+        let mut names = Self::default();
+        names.set_grants(state.isolation.grants.clone());
+        for id in state.balancers.keys().chain(state.certificates.keys()).chain(state.listeners.keys()) {
+            names.set(&names_of(state, *id, subject_names), true);
         }
         names
     }
 
-    fn insert(&mut self, name: &str, name_use: NameUse) {
-        let name = normalize(name);
-        // An older checkpoint lacks some projects, and no project owns a top-level domain by using it.
-        if name_use.project.is_empty() || (name.starts_with('*') && !is_qualified(&name)) {
-            return;
+    pub(crate) fn set_grants(&mut self, grants: DomainGrants) {
+        self.grants = Arc::new(grants);
+    }
+
+    /// Replaces all names of one resource.
+    pub(crate) fn replace(&mut self, old: &ResourceNames, new: &ResourceNames) {
+        self.set(old, false);
+        self.set(new, true);
+    }
+
+    fn set(&mut self, names: &ResourceNames, is_present: bool) {
+        for (name, name_use) in names {
+            let project = &name_use.project;
+            self.by_name.set(name.clone(), name_use.clone(), is_present);
+            self.by_parent.set(parent(name).to_owned(), name_use.clone(), is_present);
+            let is_used = self.uses_of(name).any(|other| other.project == *project);
+            self.by_project.set(project.clone(), name.clone(), is_used);
+            if name_use.is_explicit {
+                self.explicit_users.set(project.clone(), name_use.id, is_present);
+            }
         }
-        if !self.uses_of(&name).any(|other| other.project == name_use.project) {
-            *self.counts.entry(name_use.project.clone()).or_default() += 1;
-        }
-        self.owners.insert(name_use.project.clone());
-        if name_use.is_explicit {
-            self.explicit_owners.insert(name_use.project.clone());
-        }
-        self.by_parent.entry(parent(&name).to_owned()).or_default().insert(name_use.clone());
-        self.by_name.entry(name).or_default().insert(name_use);
     }
 
     /// All uses, ordered by name and ID.
     pub(crate) fn uses(&self) -> impl Iterator<Item = (&str, &NameUse)> {
-        self.by_name
-            .iter()
-            .flat_map(|(name, uses)| uses.iter().map(move |name_use| (name.as_str(), name_use)))
+        self.by_name.iter().map(|(name, name_use)| (name.as_str(), name_use))
+    }
+
+    /// The names of each project.
+    pub(crate) fn by_project(&self) -> BTreeMap<String, BTreeSet<String>> {
+        let names = |project: &String| (project.clone(), self.by_project.get(project).cloned().collect());
+        self.by_project.keys().map(names).collect()
     }
 
     pub(crate) fn count(&self) -> u64 {
-        self.by_name.len() as u64
+        self.by_name.keys().len() as u64
     }
 
     pub(crate) fn count_of(&self, project: &str) -> u64 {
-        self.counts.get(project).copied().unwrap_or_default()
+        self.by_project.count(project) as u64
     }
 
     /// The uses of exactly this normalized name.
     pub(crate) fn uses_of(&self, name: &str) -> impl Iterator<Item = &NameUse> + use<'_> {
-        self.by_name.get(name).into_iter().flatten()
+        self.by_name.get(name)
     }
 
     pub(crate) fn contains(&self, name: &str, name_use: &NameUse) -> bool {
-        self.by_name.get(name).is_some_and(|uses| uses.contains(name_use))
+        self.uses_of(name).any(|other| other == name_use)
     }
 
     /// The uses of a name, and of the wildcard that matches it.
     fn covering(&self, name: &str) -> impl Iterator<Item = &NameUse> {
-        let wildcard = self.by_name.get(&["*.", parent(name)].concat());
-        self.by_name.get(name).into_iter().chain(wildcard).flatten()
+        self.uses_of(name).chain(self.uses_of(&["*.", parent(name)].concat()))
     }
 
     /// Why a normalized name does not belong to a project.
@@ -164,7 +175,7 @@ impl HostNames {
             return None;
         }
         let first_own = self.covering(name).filter(|own| own.project == project).map(|own| own.id).min();
-        let matched = name.strip_prefix("*.").and_then(|domain| self.by_parent.get(domain));
+        let matched = name.strip_prefix("*.").map(|domain| self.by_parent.get(domain));
         let mut overlapping = self.covering(name).chain(matched.into_iter().flatten());
         let has_priority =
             |other: &NameUse| other.project != project && first_own.is_none_or(|own| other.id < own);
@@ -173,8 +184,11 @@ impl HostNames {
 
     /// Whether [`Self::may_serve`] can be false for a project.
     pub(crate) fn restricts(&self, project: &str, checks_owners: bool) -> bool {
-        let owners = if checks_owners { &self.owners } else { &self.explicit_owners };
-        owners.iter().any(|owner| owner != project)
+        let has_other_user = match checks_owners {
+            true => self.by_project.keys().any(|user| user != project),
+            false => self.explicit_users.keys().any(|user| user != project),
+        };
+        has_other_user || self.grants.iter().any(|grant| grant.project != project)
     }
 
     /// Whether a project's default listener may serve a normalized name.
@@ -227,13 +241,12 @@ mod tests {
     fn names(uses: &[(&str, &str)], grants: &[(&str, &str)]) -> HostNames {
         let grants =
             grants.iter().map(|&(suffix, project)| (suffix.to_owned(), project.to_owned())).collect();
-        let mut names = HostNames { grants, ..HostNames::default() };
+        let mut names = HostNames { grants: Arc::new(grants), ..HostNames::default() };
         for (age, &(name, project)) in (0..).zip(uses) {
             let id = Uuid::from_u128(age);
-            names.insert(
-                name,
-                NameUse { id, kind: Kind::Certificate, project: project.to_owned(), is_explicit: false },
-            );
+            let name_use =
+                NameUse { id, kind: Kind::Certificate, project: project.to_owned(), is_explicit: false };
+            names.set(&normalized([name], &name_use), true);
         }
         names
     }

@@ -59,6 +59,7 @@ mod handling;
 mod host_names;
 mod informer;
 mod kernel;
+mod maps;
 mod metadata;
 mod node_access;
 mod nodes;

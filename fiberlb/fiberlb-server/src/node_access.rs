@@ -1,7 +1,7 @@
 //! Reports this node's bound ports to PrismNET, which opens them to guests and to their project's webhooks.
 //! Also reports the subnets that members use, so that PrismNET keeps them.
 
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use metadata_store::Version;
 use photon_runtime::Context;
@@ -80,20 +80,16 @@ fn report(node: &str, plan: &Plan, status: &NodeStatus) -> ReportBalancersReques
         project_id: String::new(),
     };
     let tcp = status.bound_tcp.iter().map(|address| {
-        let projects = plan.listeners_at(*address).map(|listener| listener.tenant.project.as_str());
-        let project_id = sole_project(projects).unwrap_or_default().to_owned();
+        let project_id = sole_project(plan.projects_at(*address)).unwrap_or_default().to_owned();
         BoundListener { project_id, ..listener(address, TCP) }
     });
     let udp = status.bound_udp.iter().map(|address| listener(address, UDP));
-    let members = plan.source.pools.values().flat_map(|pool| pool.members.values());
-    let guests = members.filter_map(|member| member.guest).filter(|guest| guest.port.is_none());
-    let subnets: BTreeSet<_> = guests.map(|guest| guest.subnet).collect();
     ReportBalancersRequest {
         node: node.to_owned(),
         version: 0,
         addresses: status.node_addresses.iter().map(ToString::to_string).collect(),
         listeners: tcp.chain(udp).collect(),
-        subnet_ids: subnets.iter().map(ToString::to_string).collect(),
+        subnet_ids: plan.index.subnets.keys().map(ToString::to_string).collect(),
     }
 }
 

@@ -5,54 +5,57 @@
 //! by comparing pointers. A member object is reused while its address stays the same, which preserves its
 //! health and load across plans.
 
+mod index;
 mod outdated;
+mod pools;
 mod redirects;
 mod router;
+mod site_names;
 mod tenants;
+mod update;
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     ptr,
     sync::Arc,
     time::Duration,
 };
 
-use fiberlb_balance::{Algorithm, Member, MemberSlot, Monitor, Rules};
+use fiberlb_balance::Member;
+use imbl::OrdMap;
 use metadata_store::Version;
 use uuid::Uuid;
 
-use self::{
-    outdated::ListenerError,
-    tenants::{Tenant, Tenants},
-};
 pub(crate) use self::{
+    index::{Index, Property},
     router::{HTTP_PORT, HTTPS_PORT, HostRouter, is_web_port},
     tenants::VXLAN_PORT,
+};
+use self::{
+    outdated::ListenerError,
+    site_names::SiteNames,
+    tenants::{Tenant, Tenants},
 };
 use crate::{
     certificates::Vault,
     cidr::Cidr,
     codes::Codes,
     desired_state::{DesiredPool, DesiredState},
-    handling::{Handling, HttpChallenges},
+    handling::Handling,
     host_names::HostNames,
-    metadata::{
-        addresses::FloatingAddress,
-        handling::PersistenceRecord,
-        records::{
-            self, BalancerRecord, CheckRecord, KernelPath, ListenerProtocol, ListenerRecord, MonitorRecord,
-            PoolRecord,
-        },
-    },
+    metadata::{acme::OrderRecord, addresses::FloatingAddress, records::KernelPath},
     persistence::Persistence,
     proxy_protocol::ProxyVersion,
     stats::Exports,
     tls::{Certificates, MemberTls, PoolTls, Tls},
 };
 
-/// Everything that a node serves.
-#[derive(Debug, Default)]
+/// Listeners by address and ID.
+type ListenerTable = OrdMap<(SocketAddr, Uuid), Arc<Listener>>;
+
+/// Everything that a node serves. A clone costs time per port, but not per site.
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Plan {
     /// The version of the last change included. 0 if no records are loaded yet.
     pub(crate) version: Version,
@@ -62,12 +65,18 @@ pub(crate) struct Plan {
     /// The listener of each UDP port.
     pub(crate) udp_listeners: BTreeMap<SocketAddr, Arc<Listener>>,
     /// The listeners with host names.
-    pub(crate) sites: BTreeMap<(SocketAddr, Uuid), Arc<Listener>>,
+    pub(crate) sites: ListenerTable,
+    /// The listeners without host names, from which `listeners` and `udp_listeners` are derived.
+    tcp_defaults: ListenerTable,
+    udp_defaults: ListenerTable,
+    /// The listeners of these three tables, by ID.
+    served: OrdMap<Uuid, (SocketAddr, Arc<Listener>)>,
+    site_names: BTreeMap<SocketAddr, SiteNames>,
     /// Host name routers, for the ports whose default listener does not get all traffic.
     pub(crate) routers: BTreeMap<SocketAddr, Arc<HostRouter>>,
     pub(crate) host_names: Arc<HostNames>,
     /// The pools to health-check, including those that no listener uses yet.
-    pub(crate) pools: BTreeMap<Uuid, Arc<Pool>>,
+    pub(crate) pools: OrdMap<Uuid, Arc<Pool>>,
     /// The state for Prometheus listeners and traffic statistics.
     pub(crate) exports: Exports,
     /// The certificates that listeners serve.
@@ -79,9 +88,10 @@ pub(crate) struct Plan {
     /// Listeners that depend on records that only a newer release can read. Some of them are in none of the
     /// maps above.
     pub(crate) outdated: BTreeMap<Uuid, ListenerError>,
-    pub(crate) tenants: Tenants,
+    pub(crate) tenants: Arc<Tenants>,
     /// The records from which the plan was built.
     pub(crate) source: DesiredState,
+    pub(crate) index: Index,
 }
 
 /// A listener's runtime configuration.
@@ -238,92 +248,15 @@ impl Plan {
         Self { vault, exports: Exports::open(), ..Self::default() }
     }
 
-    /// Builds the plan for `desired`, reusing the unchanged parts of this one.
-    pub(crate) fn next(&self, desired: &DesiredState) -> Self {
-        let is_enabled =
-            |balancer: Uuid| desired.balancers.get(&balancer).is_some_and(|balancer| balancer.is_enabled);
-        let certificates = self.certificates.next(desired, &self.vault);
-        let tenants = tenants::next(&self.tenants, desired);
-        let tenant = |balancer: Uuid| tenants.get(desired.project_of(balancer)).cloned().unwrap_or_default();
-        let build_pool = |(id, source): (&Uuid, &Arc<DesiredPool>)| {
-            let record = source.record.as_ref().filter(|record| is_enabled(record.balancer))?;
-            let outdated = outdated::members(*id, &desired.unreadable);
-            let next_pool =
-                self.next_pool((*id, source), (record, tenant(record.balancer)), outdated, &certificates);
-            Some((*id, next_pool))
-        };
-        let pools: BTreeMap<_, _> = desired.pools.iter().filter_map(build_pool).collect();
-        let exports = self.exports.next(desired);
-        let metrics_pools = exports.pools();
-        let pools: BTreeMap<_, _> =
-            pools.into_iter().chain(metrics_pools.iter().filter_map(build_pool)).collect();
-        let challenges = HttpChallenges::collect(desired);
-        let https_listeners = redirects::https_listeners(desired);
-        let build_listener = |(id, record): (&Uuid, &ListenerRecord)| {
-            let balancer = desired.balancers.get(&record.balancer).filter(|balancer| balancer.is_enabled)?;
-            let address = balancer.address.unwrap_or(IpAddr::V6(Ipv6Addr::UNSPECIFIED));
-            let address = SocketAddr::new(address, record.port);
-            record.is_enabled.then(|| {
-                let previous = self
-                    .sites
-                    .get(&(address, *id))
-                    .or_else(|| self.listeners_for(record.protocol).get(&address));
-                let existing = previous.filter(|previous| previous.id == *id);
-                let previous_tls = existing.and_then(|existing| existing.tls.as_ref());
-                let tls = record
-                    .certificates
-                    .as_ref()
-                    .map(|tls_record| Tls::next(previous_tls, *id, tls_record, &certificates, &self.vault));
-                let mut handling = Handling::from_record(
-                    existing.map(|existing| &existing.handling),
-                    &record.handling,
-                    &pools,
-                );
-                handling.challenges = challenges.get(id).cloned();
-                handling.https_listener = https_listeners.get(id).copied();
-                let base = listener_from_record(*id, record, &pools);
-                let next_listener = Listener { tls, handling, tenant: tenant(record.balancer), ..base };
-                (address, reuse_if_unchanged(previous, next_listener))
-            })
-        };
-        let (udp_listeners, listeners): (Vec<_>, Vec<_>) =
-            desired.listeners.iter().partition(|(_, record)| record.protocol == ListenerProtocol::Udp);
-        let (listeners, sites): (Vec<_>, Vec<_>) =
-            listeners.into_iter().partition(|(_, record)| record.handling.host_names.is_empty());
-        let sites = sites.into_iter().filter_map(build_listener);
-        let floating = |balancer: &BalancerRecord| {
-            let address = balancer.address.filter(|_address| balancer.is_enabled)?;
-            Some((address, desired.address_pools.floating(address)?))
-        };
-        let mut plan = Self {
-            version: desired.version,
-            sites: sites.map(|(address, listener)| ((address, listener.id), listener)).collect(),
-            routers: BTreeMap::new(),
-            host_names: Arc::new(HostNames::collect(desired, &|id| certificates.subject_names(id))),
-            listeners: listeners.into_iter().filter_map(build_listener).collect(),
-            udp_listeners: udp_listeners.into_iter().filter_map(build_listener).collect(),
-            addresses: desired.balancers.values().filter_map(floating).collect(),
-            outdated: outdated::listeners(desired),
-            pools,
-            certificates,
-            vault: Arc::clone(&self.vault),
-            exports,
-            tenants,
-            source: desired.clone(),
-        };
-        plan.add_routers();
-        plan
-    }
-
-    /// Returns the listeners that use the same transport as `protocol`, by address.
-    fn listeners_for(&self, protocol: ListenerProtocol) -> &BTreeMap<SocketAddr, Arc<Listener>> {
-        if protocol == ListenerProtocol::Udp { &self.udp_listeners } else { &self.listeners }
-    }
-
     /// Returns the ids of all listeners, including those that only have an error to report. May contain
     /// duplicates.
     pub(crate) fn listener_ids(&self) -> impl Iterator<Item = Uuid> {
-        self.all_listeners().map(|listener| listener.id).chain(self.outdated.keys().copied())
+        self.served.keys().chain(self.outdated.keys()).copied()
+    }
+
+    /// Whether [`Self::listener_ids`] has this ID.
+    pub(crate) fn has_listener(&self, id: Uuid) -> bool {
+        self.served.contains_key(&id) || self.outdated.contains_key(&id)
     }
 
     fn all_listeners(&self) -> impl Iterator<Item = &Arc<Listener>> {
@@ -334,142 +267,34 @@ impl Plan {
     /// All listeners of a TCP port.
     pub(crate) fn listeners_at(&self, address: SocketAddr) -> impl Iterator<Item = &Arc<Listener>> {
         let sites = self.sites.range((address, Uuid::nil())..=(address, Uuid::max()));
-        let default = self.listeners.get(&address).filter(|listener| !listener.is_placeholder());
-        sites.map(|(_, listener)| listener).chain(default)
+        sites.map(|(_, listener)| listener).chain(self.default_at(address))
     }
 
-    /// Builds a pool, or reuses this plan's pool if nothing has changed.
-    fn next_pool(
-        &self,
-        (id, source): (Uuid, &Arc<DesiredPool>),
-        (record, tenant): (&PoolRecord, Arc<Tenant>),
-        outdated: Vec<Arc<Member<Target>>>,
-        certificates: &Certificates,
-    ) -> Arc<Pool> {
-        let previous = self.pools.get(&id);
-        let tls = PoolTls::next(previous.and_then(|previous| previous.tls.as_ref()), record, certificates);
-        let ids =
-            |members: &[Arc<Member<Target>>]| members.iter().map(|member| member.id).collect::<Vec<_>>();
-        let is_same = |previous: &&Arc<Pool>| {
-            previous.source == *source
-                && previous.tenant == tenant
-                && previous.tls == tls
-                && ids(&previous.outdated) == ids(&outdated)
-        };
-        if let Some(unchanged) = previous.filter(is_same) {
-            return Arc::clone(unchanged);
-        }
-        let mut blocked = BTreeMap::new();
-        let slots = source.members.iter().map(|(address, member)| {
-            let target = Target {
-                address: *address,
-                check_address: member.check_address(*address),
-                host: member.host.as_deref().map(Arc::from),
-                interface: member.guest.map(|guest| guest.interface),
-                is_http2: record.uses_http2(),
-                proxy: record.proxy,
-                tls: tls.as_ref().map(|tls| Arc::new(MemberTls::new(tls, member, address.ip()))),
-            };
-            let id = member.id.as_u128();
-            let block = tenant.block_reason(member, &target, record.protocol);
-            blocked.extend(block.map(|reason| (id, format!("blocked: {reason}"))));
-            let existing = previous
-                .and_then(|previous| previous.members.member(id))
-                .filter(|existing| existing.target == target);
-            MemberSlot {
-                member: existing.cloned().unwrap_or_else(|| Arc::new(Member::new(id, target))),
-                weight: member.weight,
-                is_backup: member.is_backup,
-                is_enabled: member.is_enabled && record.is_enabled && block.is_none(),
-            }
-        });
-        let members = Arc::new(fiberlb_balance::Pool::new(balancing_rules(record), slots));
-        let persistence = record.persistence.as_ref().map(|persistence| {
-            let ids = source.members.values().map(|member| member.id);
-            Persistence::from_record(
-                previous.and_then(|previous| previous.persistence.as_ref()),
-                persistence,
-                id,
-                ids,
-            )
-        });
-        let check = record.enabled_monitor().map(check_from_monitor);
-        Arc::new(Pool {
-            id,
-            check,
-            members,
-            persistence,
-            tls,
-            outdated,
-            source: Arc::clone(source),
-            blocked,
-            tenant,
-        })
+    /// The projects that have listeners on a TCP port. May contain duplicates.
+    pub(crate) fn projects_at(&self, address: SocketAddr) -> impl Iterator<Item = &str> {
+        let sites = self.site_names.get(&address).into_iter().flat_map(SiteNames::projects);
+        let default = self.default_at(address).map(|listener| &listener.tenant.project);
+        sites.chain(default).map(String::as_str)
     }
-}
 
-fn reuse_if_unchanged(previous: Option<&Arc<Listener>>, listener: Listener) -> Arc<Listener> {
-    let previous = previous.filter(|previous| ***previous == listener);
-    previous.cloned().unwrap_or_else(|| Arc::new(listener))
-}
-
-fn listener_from_record(id: Uuid, record: &ListenerRecord, pools: &BTreeMap<Uuid, Arc<Pool>>) -> Listener {
-    Listener {
-        id,
-        tenant: Arc::default(),
-        connections_max: record.connections_max,
-        client_data_timeout: Duration::from_millis(record.client_data_timeout_ms),
-        member_connect_timeout: Duration::from_millis(record.member_connect_timeout_ms),
-        member_data_timeout: Duration::from_millis(record.member_data_timeout_ms),
-        tunnel_timeout: Duration::from_millis(record.tunnel_timeout_ms()),
-        // A Prometheus listener has an internal pool with the same id.
-        pool: pools.get(&record.pool.unwrap_or(id)).cloned(),
-        tls: None,
-        handling: Handling::default(),
-        is_tcp: record.protocol == ListenerProtocol::Tcp,
-        proxies: record.proxies.clone(),
-        kernel_path: record.kernel_path,
+    /// The listener without host names of a TCP port.
+    pub(crate) fn default_at(&self, address: SocketAddr) -> Option<&Arc<Listener>> {
+        self.listeners.get(&address).filter(|listener| !listener.is_placeholder())
     }
-}
 
-fn balancing_rules(record: &PoolRecord) -> Rules {
-    let algorithm = match record.algorithm {
-        // Only source IP hashing makes all nodes assign an address to the same member.
-        _ if record.persistence == Some(PersistenceRecord::SourceIp) => Algorithm::SourceIp,
-        records::Algorithm::RoundRobin => Algorithm::RoundRobin,
-        records::Algorithm::LeastConnections => Algorithm::LeastConnections,
-        records::Algorithm::SourceIp => Algorithm::SourceIp,
-        records::Algorithm::SourceIpPort => Algorithm::SourceIpPort,
-        records::Algorithm::TwoRandom => Algorithm::TwoRandom,
-    };
-    let monitor = record.enabled_monitor().map(|monitor| Monitor {
-        interval: Duration::from_millis(monitor.interval_ms),
-        rise: monitor.rise,
-        fall: monitor.fall,
-    });
-    let rules = Rules { algorithm, monitor, ..Rules::default() };
-    if record.fail_closed { Rules { up_percent_min: 0, ..rules } } else { rules }
-}
+    /// The records of the pools with a property, including those of disabled load balancers.
+    pub(crate) fn pools_with(&self, property: Property) -> impl Iterator<Item = (&Uuid, &Arc<DesiredPool>)> {
+        self.index.with(property).filter_map(|id| self.source.pools.get_key_value(&id))
+    }
 
-fn check_from_monitor(monitor: &MonitorRecord) -> Check {
-    let transport = match &monitor.check {
-        CheckRecord::Tcp | CheckRecord::Http { .. } => CheckTransport::Tcp,
-        CheckRecord::TlsHello | CheckRecord::Https { .. } => CheckTransport::Tls,
-        CheckRecord::UdpConnect => CheckTransport::Udp,
-        CheckRecord::Grpc => CheckTransport::Grpc,
-    };
-    let request = match &monitor.check {
-        CheckRecord::Http { method, path, codes, host }
-        | CheckRecord::Https { method, path, codes, host } => Some(CheckRequest {
-            method: method.clone(),
-            path: path.clone(),
-            host: host.clone(),
-            // The codes were validated when the record entered the desired state.
-            codes: codes.parse().unwrap_or_default(),
-        }),
-        CheckRecord::Tcp | CheckRecord::TlsHello | CheckRecord::UdpConnect | CheckRecord::Grpc => None,
-    };
-    Check { timeout: Duration::from_millis(monitor.timeout_ms), transport, request }
+    fn tenant_of(&self, balancer: Uuid) -> Arc<Tenant> {
+        self.tenants.get(self.source.project_of(balancer)).cloned().unwrap_or_default()
+    }
+
+    /// The ACME orders whose challenges listeners answer.
+    fn challenged_orders(&self) -> impl Iterator<Item = &OrderRecord> {
+        self.index.with(Property::HasChallenges).filter_map(|id| self.source.order(id))
+    }
 }
 
 #[cfg(test)]

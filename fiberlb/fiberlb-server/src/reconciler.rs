@@ -24,11 +24,11 @@ use tokio::{
 use uuid::Uuid;
 
 use crate::{
-    desired_state::{DesiredPool, DesiredState},
+    desired_state::DesiredPool,
     editor::{Author, Editor, SyncHost},
     metadata::networks::HostRecord,
     nodes::NodeCache,
-    plan::Plan,
+    plan::{Plan, Property},
     resolver,
 };
 
@@ -101,11 +101,11 @@ impl Reconciler {
     }
 
     /// Waits until the plan has something that `needs_work` selects.
-    async fn until_needed(&self, needs_work: fn(&DesiredState) -> bool) {
+    async fn until_needed(&self, needs_work: fn(&Plan) -> bool) {
         let mut plans = self.plans.clone();
         loop {
             let plan = Arc::clone(&plans.borrow_and_update());
-            if needs_work(&plan.source) {
+            if needs_work(&plan) {
                 return;
             }
             drop(plan);
@@ -126,7 +126,7 @@ impl Reconciler {
         let mut running = BTreeSet::<String>::new();
         loop {
             let next_pass = async {
-                self.until_needed(has_host_names).await;
+                self.until_needed(|plan| plan.index.has(Property::ResolvesHosts)).await;
                 ticks.tick().await
             };
             tokio::select! {
@@ -149,7 +149,7 @@ impl Reconciler {
     /// finished.
     async fn sync_project_hosts(&self, plan: Arc<Plan>, project: String) -> String {
         let mut lookups = FuturesUnordered::new();
-        for (id, pool) in &plan.source.pools {
+        for (id, pool) in plan.pools_with(Property::ResolvesHosts) {
             let Some(record) = &pool.record else { continue };
             let owner = plan.source.project_of(record.balancer);
             if owner != project {
@@ -191,10 +191,6 @@ impl Reconciler {
             self.editor.edit(project, &self.author(), &SyncHost { pool: id, host, addresses }).await?;
         rejection.map_or(Ok(()), |rejection| Err(rejection.into()))
     }
-}
-
-fn has_host_names(state: &DesiredState) -> bool {
-    state.pools.values().filter_map(|pool| pool.record.as_ref()).any(|record| !record.hosts.is_empty())
 }
 
 /// Waits for the next tick of `interval`, or longer if the pass that began at `started_at` was slow.

@@ -77,12 +77,11 @@ impl Reports {
     /// Records that all workers have applied `plan`, and drops the status of listeners and pools that are not
     /// in it.
     pub(crate) fn set_applied_plan(&self, plan: &Plan) {
-        let served: Vec<Uuid> = plan.listener_ids().collect();
         self.0.send_if_modified(|status| {
             let version = status.version;
             let count = status.listeners.len() + status.members.len();
             status.version = plan.version;
-            status.listeners.retain(|id, _| served.contains(id));
+            status.listeners.retain(|id, _| plan.has_listener(*id));
             status.members.retain(|id, _| plan.pools.contains_key(id));
             let has_socket_changes = mem::take(&mut status.has_socket_changes);
             has_socket_changes

@@ -17,12 +17,9 @@ mod sni;
 mod tickets;
 mod verifiers;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ptr,
-    sync::Arc,
-};
+use std::{ptr, sync::Arc};
 
+use imbl::OrdMap;
 use photon_runtime::errors::chain;
 use rustls::{
     ServerConfig,
@@ -46,11 +43,12 @@ use self::{
 };
 use crate::{
     certificates::{CertificateInfo, Vault, VaultError, read_chain},
-    desired_state::DesiredState,
+    maps::set_entry,
     metadata::{
         records::{CertificateRecord, ListenerTlsRecord},
-        tls::{Authentication, CertificateHeader, ClientTlsRecord, HstsRecord, Purpose},
+        tls::{Authentication, CertificateHeader, ClientTlsRecord, HstsRecord},
     },
+    plan::{Index, Property},
 };
 
 /// The default ALPN protocols, in order of preference.
@@ -72,15 +70,15 @@ struct Certificate {
 }
 
 /// The certificates that listeners and pools use.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Certificates {
-    usable: BTreeMap<Uuid, Arc<Certificate>>,
+    usable: OrdMap<Uuid, Arc<Certificate>>,
     /// The CA bundles and CRLs used to verify peers.
-    trusted: BTreeMap<Uuid, Arc<CertificateRecord>>,
+    trusted: OrdMap<Uuid, Arc<CertificateRecord>>,
     /// Problems by certificate ID. An earlier version of such a certificate may still be in `usable`.
-    errors: BTreeMap<Uuid, String>,
+    errors: OrdMap<Uuid, String>,
     /// The pending TLS-ALPN-01 challenges, by certificate ID.
-    challenges: BTreeMap<Uuid, Arc<Challenges>>,
+    challenges: OrdMap<Uuid, Arc<Challenges>>,
 }
 
 /// The reason why a certificate record cannot be loaded.
@@ -177,51 +175,60 @@ impl Certificate {
 }
 
 impl Certificates {
-    /// Loads the certificates that `desired` uses, reusing the unchanged ones.
-    pub(crate) fn next(&self, desired: &DesiredState, vault: &Vault) -> Self {
-        let listener_records =
-            desired.listeners.values().filter_map(|listener| listener.certificates.as_ref());
-        let pools = desired.pools.values().filter_map(|pool| pool.record.as_ref());
-        let pools = pools.filter(|pool| pool.tls.is_enabled).flat_map(|pool| pool.tls.certificate_refs());
-        let required: BTreeSet<_> =
-            listener_records.flat_map(ListenerTlsRecord::certificate_refs).chain(pools).collect();
-        let challenges = |(id, record): (&Uuid, &Arc<CertificateRecord>)| {
-            Some((*id, Challenges::next(self.challenges.get(id), record)?))
+    /// Loads, reloads or drops one certificate, depending on its users in `index`. Returns whether its key or its
+    /// error has changed.
+    pub(crate) fn update(
+        &mut self,
+        id: Uuid,
+        record: Option<&Arc<CertificateRecord>>,
+        index: &Index,
+        vault: &Vault,
+    ) -> bool {
+        let challenges = record.and_then(|record| Challenges::next(self.challenges.get(&id), record));
+        set_entry(&mut self.challenges, id, challenges);
+        let trusted =
+            record.or_else(|| self.trusted.get(&id)).filter(|_| index.has(Property::Trusts(id))).cloned();
+        set_entry(&mut self.trusted, id, trusted);
+        let (usable, error) =
+            if index.has(Property::Presents(id)) { self.load(id, record, vault) } else { (None, None) };
+        let is_changed = usable.as_ref().map(Arc::as_ptr) != self.usable.get(&id).map(Arc::as_ptr)
+            || error.as_ref() != self.errors.get(&id);
+        set_entry(&mut self.usable, id, usable);
+        set_entry(&mut self.errors, id, error);
+        is_changed
+    }
+
+    /// Returns the certificate to serve, which may be an earlier version, and the problem to report.
+    fn load(
+        &self,
+        id: Uuid,
+        record: Option<&Arc<CertificateRecord>>,
+        vault: &Vault,
+    ) -> (Option<Arc<Certificate>>, Option<String>) {
+        let previous = self.usable.get(&id).cloned();
+        let Some(record) = record else {
+            return (previous, Some("the certificate is missing on this node".to_owned()));
         };
-        let challenges = desired.certificates.iter().filter_map(challenges).collect();
-        let mut next = Self { challenges, ..Self::default() };
-        for (id, purpose) in required {
-            if purpose != Purpose::Identity {
-                let record = desired.certificates.get(&id).or_else(|| self.trusted.get(&id));
-                next.trusted.extend(record.map(|record| (id, Arc::clone(record))));
-                continue;
-            }
-            let previous = self.usable.get(&id);
-            let Some(source) = desired.certificates.get(&id) else {
-                next.errors.insert(id, "the certificate is missing on this node".to_owned());
-                next.usable.extend(previous.map(|previous| (id, Arc::clone(previous))));
-                continue;
-            };
-            if source.acme.as_ref().is_some_and(|acme| acme.is_placeholder) {
-                next.errors.insert(id, PLACEHOLDER.to_owned());
-            }
-            if let Some(unchanged) = previous.filter(|previous| previous.matches_record(source)) {
-                next.usable.insert(id, Arc::clone(unchanged));
-                continue;
-            }
-            match Certificate::open(id, source, vault) {
-                Ok(certificate) => drop(next.usable.insert(id, Arc::new(certificate))),
-                Err(error) => {
-                    let message = format!("certificate {}: {}", source.name, chain(&error));
-                    if self.errors.get(&id) != Some(&message) {
-                        tracing::error!(certificate = %id, error = message, "a certificate cannot be used");
-                    }
-                    next.errors.insert(id, message);
-                    next.usable.extend(previous.map(|previous| (id, Arc::clone(previous))));
+        let is_placeholder = record.acme.as_ref().is_some_and(|acme| acme.is_placeholder);
+        let notice = is_placeholder.then(|| PLACEHOLDER.to_owned());
+        if previous.as_ref().is_some_and(|previous| previous.matches_record(record)) {
+            return (previous, notice);
+        }
+        match Certificate::open(id, record, vault) {
+            Ok(certificate) => (Some(Arc::new(certificate)), notice),
+            Err(error) => {
+                let message = format!("certificate {}: {}", record.name, chain(&error));
+                if self.errors.get(&id) != Some(&message) {
+                    tracing::error!(certificate = %id, error = message, "a certificate cannot be used");
                 }
+                (previous, Some(message))
             }
         }
-        next
+    }
+
+    /// The certificates whose current version could not be loaded.
+    pub(crate) fn unusable(&self) -> impl Iterator<Item = Uuid> {
+        self.errors.iter().filter(|(_, error)| *error != PLACEHOLDER).map(|(id, _)| *id)
     }
 
     /// The names in a certificate that a listener uses.

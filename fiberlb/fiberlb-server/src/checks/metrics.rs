@@ -11,7 +11,7 @@ use prometheus_client::{
 };
 use uuid::Uuid;
 
-use crate::plan::{Plan, Target};
+use crate::plan::Target;
 
 /// The label value of each state, in the order of [`index`].
 const STATES: [&str; 6] = ["unchecked", "up", "down", "ejected", "drained", "disabled"];
@@ -42,10 +42,8 @@ impl HealthMetrics {
         self.pools.write().insert(pool, counts);
     }
 
-    /// Removes pools that are not in the plan.
-    pub(super) fn retain(&self, plan: &Plan) {
-        let mut pools = self.pools.write();
-        pools.retain(|id, _| plan.pools.contains_key(id));
+    pub(super) fn remove_pool(&self, pool: Uuid) {
+        self.pools.write().remove(&pool);
     }
 }
 

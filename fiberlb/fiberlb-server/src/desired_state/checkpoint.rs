@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
+use imbl::OrdMap;
 use metadata_store::Version;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -24,14 +25,14 @@ struct Checkpoint<B, L, P, C> {
     #[serde(default)]
     unread: UnreadableRecords,
     #[serde(default)]
-    projects: BTreeMap<Uuid, String>,
+    projects: OrdMap<Uuid, String>,
     #[serde(default)]
     isolation: Isolation,
 }
 
 type OwnedCheckpoint = Checkpoint<
-    BTreeMap<Uuid, BalancerRecord>,
-    BTreeMap<Uuid, ListenerRecord>,
+    OrdMap<Uuid, BalancerRecord>,
+    OrdMap<Uuid, ListenerRecord>,
     BTreeMap<Uuid, DesiredPool>,
     BTreeMap<Uuid, CertificateRecord>,
 >;

@@ -16,7 +16,7 @@ use crate::metadata::{
     sharing::{BlockRecord, BudgetsRecord, GrantsRecord},
 };
 
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Isolation {
     /// Each node's own IP addresses, by node name.

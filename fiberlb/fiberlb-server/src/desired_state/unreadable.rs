@@ -53,7 +53,7 @@ impl UnreadableRecords {
     }
 
     /// Returns the pool and address of each unreadable member.
-    pub(super) fn member_slots(&self) -> impl Iterator<Item = (Uuid, SocketAddr)> {
+    pub(crate) fn member_slots(&self) -> impl Iterator<Item = (Uuid, SocketAddr)> {
         let slots = |(pool, members): (&Uuid, &BTreeMap<SocketAddr, Uuid>)| {
             let pool = *pool;
             members.keys().map(move |address| (pool, *address)).collect::<Vec<_>>()

@@ -9,7 +9,7 @@ use super::{
     LocalResponse,
     view::{canonical_host, host_name},
 };
-use crate::desired_state::DesiredState;
+use crate::metadata::acme::OrderRecord;
 
 pub(crate) const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 
@@ -19,8 +19,7 @@ pub(crate) struct HttpChallenges(Vec<(String, String)>);
 
 impl HttpChallenges {
     /// The challenges by listener. An order names only listeners of its own project.
-    pub(crate) fn collect(desired: &DesiredState) -> BTreeMap<Uuid, Arc<Self>> {
-        let orders = desired.certificates.values().filter_map(|record| record.acme.as_ref()?.order.as_ref());
+    pub(crate) fn collect<'a>(orders: impl Iterator<Item = &'a OrderRecord>) -> BTreeMap<Uuid, Arc<Self>> {
         let mut by_listener = BTreeMap::<Uuid, Arc<Self>>::new();
         for order in orders.filter(|order| !order.http_answers.is_empty()) {
             for listener in &order.listeners {

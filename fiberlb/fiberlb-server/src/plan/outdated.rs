@@ -36,7 +36,7 @@ pub(super) fn listeners(desired: &DesiredState) -> BTreeMap<Uuid, ListenerError>
     }
     let known =
         listeners.iter().filter_map(|(id, record)| Some((*id, listener_error(*id, record, desired)?)));
-    let unknown = unread.listeners.iter().filter(|id| !listeners.contains_key(id));
+    let unknown = unread.listeners.iter().filter(|id| !listeners.contains_key(*id));
     known.chain(unknown.map(|id| (*id, unreadable_error("the listener", false)))).collect()
 }
 

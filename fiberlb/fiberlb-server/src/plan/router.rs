@@ -3,15 +3,18 @@
 //! The order of precedence is exact name, wildcard, default listener. A request for an exact name costs one
 //! hash lookup.
 
-use std::{borrow::Cow, collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow,
+    collections::{BTreeSet, HashMap},
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
 
 use uuid::Uuid;
 
-use super::{Listener, Plan};
-use crate::{
-    handling::host_name,
-    host_names::{HostNames, parent},
-};
+use super::{Listener, Plan, SiteNames};
+use crate::{handling::host_name, host_names::HostNames};
 
 pub(crate) const HTTP_PORT: u16 = 80;
 pub(crate) const HTTPS_PORT: u16 = 443;
@@ -23,9 +26,7 @@ pub(crate) fn is_web_port(port: u16) -> bool {
 
 #[derive(Debug, Default)]
 pub(crate) struct HostRouter {
-    exact: HashMap<String, Uuid>,
-    /// Keyed by the domain after `*.`.
-    wildcards: HashMap<String, Uuid>,
+    sites: SiteNames,
     /// The listeners that answer pending TLS-ALPN-01 challenges, also for names that no listener has yet.
     challenges: HashMap<String, Uuid>,
     /// The same for HTTP-01.
@@ -52,8 +53,8 @@ impl HostRouter {
         if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
             name.to_mut().make_ascii_lowercase();
         }
-        if let Some(listener) = self.exact.get(&*name).or_else(|| self.wildcards.get(parent(&name))) {
-            return Some(*listener);
+        if let Some(listener) = self.sites.find(&name) {
+            return Some(listener);
         }
         let allows =
             |filter: &OwnerFilter| filter.names.may_serve(&filter.project, &name, filter.checks_owners);
@@ -72,49 +73,56 @@ impl HostRouter {
 }
 
 impl Plan {
-    pub(super) fn add_routers(&mut self) {
-        for (address, _) in self.sites.keys() {
+    pub(super) fn update_routers(&mut self) {
+        self.site_names.retain(|_, names| !names.is_empty());
+        let is_owner = |id: Uuid, name: &str| {
+            let project = self.served.get(&id).map(|(_, listener)| &listener.tenant.project);
+            project.is_some_and(|project| self.host_names.conflict(project, name).is_none())
+        };
+        for (address, names) in &mut self.site_names {
+            names.resolve_conflicts(is_owner);
             let placeholder =
                 || Arc::new(Listener { client_data_timeout: PLACEHOLDER_TIMEOUT, ..Listener::default() });
             self.listeners.entry(*address).or_insert_with(placeholder);
         }
+        let responders = self.challenged_orders().flat_map(|order| &order.listeners);
+        let responders = responders.filter_map(|id| Some((self.served.get(id)?.0, *id))).collect();
+        self.routers.clear();
         for (address, default) in &self.listeners {
-            let router = self.router(*address, default);
-            if router.inspects || router.filter.is_some() {
+            if let Some(mut router) = self.router(*address, default) {
+                self.add_challenges(&mut router, *address, &responders);
                 self.routers.insert(*address, Arc::new(router));
             }
         }
     }
 
-    fn router(&self, address: SocketAddr, default: &Listener) -> HostRouter {
+    /// `None` if the default listener gets all traffic.
+    fn router(&self, address: SocketAddr, default: &Listener) -> Option<HostRouter> {
         let filter = self.owner_filter(address, default);
-        let mut router = HostRouter {
+        let sites = self.site_names.get(&address);
+        (sites.is_some() || filter.is_some()).then(|| HostRouter {
+            sites: sites.cloned().unwrap_or_default(),
             default: (!default.is_placeholder()).then_some(default.id),
-            inspects: default.is_tcp && filter.is_some(),
+            inspects: sites.is_some() || default.is_tcp,
+            has_plaintext_sites: sites.is_some_and(SiteNames::has_plaintext),
             filter,
             ..HostRouter::default()
-        };
-        for listener in self.listeners_at(address) {
-            // If two projects have a name, its owner gets the traffic.
-            let insert = |table: &mut HashMap<String, Uuid>, key: &str, name: &str| {
-                if !table.contains_key(key)
-                    || self.host_names.conflict(&listener.tenant.project, name).is_none()
-                {
-                    table.insert(key.to_owned(), listener.id);
-                }
-            };
-            let Some(record) = self.source.listeners.get(&listener.id) else { continue };
-            for name in &record.handling.host_names {
-                router.inspects = true;
-                router.has_plaintext_sites |= listener.tls.is_none();
-                match name.strip_prefix("*.") {
-                    Some(domain) => insert(&mut router.wildcards, domain, name),
-                    None => insert(&mut router.exact, name, name),
-                }
-            }
+        })
+    }
+
+    /// `responders` are the listeners of all pending orders.
+    fn add_challenges(
+        &self,
+        router: &mut HostRouter,
+        address: SocketAddr,
+        responders: &BTreeSet<(SocketAddr, Uuid)>,
+    ) {
+        let keys = responders.range((address, Uuid::nil())..=(address, Uuid::max()));
+        for listener in keys.filter_map(|key| self.sites.get(key)).chain(self.default_at(address)) {
+            let is_owner = |host: &str| self.host_names.conflict(&listener.tenant.project, host).is_none();
             let Some(tls) = &listener.tls else {
                 for host in listener.handling.challenges.iter().flat_map(|challenges| challenges.hosts()) {
-                    if self.host_names.conflict(&listener.tenant.project, host).is_none() {
+                    if is_owner(host) {
                         router.http_challenges.insert(host.clone(), listener.id);
                     }
                 }
@@ -123,19 +131,18 @@ impl Plan {
             // Any HTTPS listener of the project can answer, but the CA may not pass the access rules of each.
             let is_open = !tls.requests_client_certificate() && listener.handling.access.is_none();
             for host in tls.challenged_hosts() {
-                if is_open || !router.challenges.contains_key(host) {
-                    insert(&mut router.challenges, host, host);
+                if (is_open && is_owner(host)) || !router.challenges.contains_key(host) {
+                    router.challenges.insert(host.clone(), listener.id);
                 }
             }
         }
-        router
     }
 
     fn owner_filter(&self, address: SocketAddr, default: &Listener) -> Option<OwnerFilter> {
         let record = self.source.listeners.get(&default.id)?;
         let is_private = self.source.balancers.get(&record.balancer)?.vip.is_some();
         // Other projects' visitors and CAs reach a TCP listener only on the web ports of a shared address.
-        let is_shared = address.ip().is_unspecified() || self.listeners_at(address).nth(1).is_some();
+        let is_shared = address.ip().is_unspecified() || self.site_names.contains_key(&address);
         let is_opaque = default.is_tcp && !(is_shared && is_web_port(address.port()));
         let project = &default.tenant.project;
         let checks_owners = record.handling.checks_owners;

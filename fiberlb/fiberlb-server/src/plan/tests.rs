@@ -1,5 +1,7 @@
 //! Tests of how records become a plan, and of which objects the next plan reuses.
 
+use std::net::Ipv6Addr;
+
 use metadata_store::encode;
 use photon_records::DesiredState as _;
 
@@ -7,7 +9,7 @@ use super::*;
 use crate::metadata::{
     handling::{ActionRecord, Comparison, PartRecord, PolicyRecord, RuleRecord},
     keys::{self, Kind},
-    records::{MemberRecord, Stamp},
+    records::{ListenerProtocol, MemberRecord, Stamp},
 };
 
 /// A load balancer with listeners on ports 80 and 81, each with its own pool of one member.
@@ -93,7 +95,7 @@ fn reloading_same_records_reuses_listeners() {
     let fixture = Fixture::new();
     let before = Plan::default().next(&fixture.desired);
     let mut reloaded = fixture.desired.clone();
-    reloaded.pools.values_mut().for_each(|pool| *pool = Arc::new(DesiredPool::clone(pool)));
+    reloaded.pools.iter_mut().for_each(|(_, pool)| *pool = Arc::new(DesiredPool::clone(pool)));
     let after = before.next(&reloaded);
     for port in [80, 81] {
         assert!(Arc::ptr_eq(listener_on(&before, port).unwrap(), listener_on(&after, port).unwrap()));

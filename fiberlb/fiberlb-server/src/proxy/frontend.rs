@@ -6,7 +6,7 @@
 //! are already in transit.
 
 use std::{
-    cell::{Cell, RefCell},
+    cell::{Cell, OnceCell, Ref, RefCell},
     collections::{BTreeMap, BTreeSet, HashMap},
     future::poll_fn,
     net::SocketAddr,
@@ -44,13 +44,17 @@ pub(crate) struct Route {
     pub(crate) log: Option<Rc<LogBuffer>>,
 }
 
+type RouterCell = RefCell<Option<Arc<HostRouter>>>;
+
 #[derive(Debug)]
 pub(crate) struct Frontend {
     /// The port that clients connect to.
     pub(crate) port: u16,
     route: RefCell<Rc<Route>>,
-    /// `None`: the listener gets all requests of its port.
-    pub(super) router: RefCell<Option<Arc<HostRouter>>>,
+    /// Shared by the frontends of a port.
+    router: Rc<RouterCell>,
+    /// The router at the time of closing, which still selects this frontend for its connections' last requests.
+    last_router: OnceCell<RouterCell>,
     /// When the frontend was closed, and the grace period for idle connections. `None` while it is open.
     closed: Cell<Option<(Instant, Duration)>>,
     /// The tasks of the open connections, woken when the frontend closes or a member is marked down.
@@ -136,10 +140,20 @@ impl Route {
 
 impl Frontend {
     pub(crate) fn new(port: u16, route: Rc<Route>) -> Rc<Self> {
+        Self::with_router(port, route, Rc::default())
+    }
+
+    /// Creates the frontend of a listener with host names on this frontend's port.
+    pub(crate) fn new_site(&self, route: Rc<Route>) -> Rc<Self> {
+        Self::with_router(self.port, route, Rc::clone(&self.router))
+    }
+
+    fn with_router(port: u16, route: Rc<Route>, router: Rc<RouterCell>) -> Rc<Self> {
         Rc::new(Self {
             port,
             route: RefCell::new(route),
-            router: RefCell::default(),
+            router,
+            last_router: OnceCell::new(),
             closed: Cell::default(),
             connections: RefCell::default(),
             down_members: RefCell::default(),
@@ -160,6 +174,12 @@ impl Frontend {
         previous.connection_limit.wake_waiters();
     }
 
+    /// `None`: the listener gets all requests of its port.
+    pub(super) fn router(&self) -> Ref<'_, Option<Arc<HostRouter>>> {
+        self.last_router.get().unwrap_or(&self.router).borrow()
+    }
+
+    /// Sets the router of all open frontends of the port.
     pub(crate) fn set_router(&self, router: Option<Arc<HostRouter>>) {
         self.router.replace(router);
         // The accept loop may be waiting at the listener's limit.
@@ -168,12 +188,12 @@ impl Frontend {
 
     /// Whether the port's connections must be inspected to find their listener.
     pub(crate) fn is_shared(&self) -> bool {
-        self.router.borrow().as_ref().is_some_and(|router| router.inspects)
+        self.router().as_ref().is_some_and(|router| router.inspects)
     }
 
     /// Whether this listener serves a request with this `Host`.
     pub(super) fn serves(&self, host: &str) -> bool {
-        let router = self.router.borrow();
+        let router = self.router();
         let Some(router) = router.as_ref() else { return true };
         let listener = &self.route.borrow().listener;
         // HTTP/1.0 needs no `Host`.
@@ -185,6 +205,7 @@ impl Frontend {
 
     /// Starts draining. Idle connections are closed after `idle_time`.
     pub(crate) fn close(&self, idle_time: Duration) {
+        self.last_router.get_or_init(|| RouterCell::clone(&self.router));
         self.closed.set(Some((Instant::now(), idle_time)));
         self.wake_all();
         self.route().connection_limit.wake_waiters();

@@ -71,7 +71,7 @@ fn select_listener(
     default_guard: ConnectionGuard,
     worker: &WorkerContext,
 ) -> Option<ConnectionGuard> {
-    let router = default_guard.frontend().router.borrow().clone();
+    let router = default_guard.frontend().router().clone();
     let Some(router) = router else { return Some(default_guard) };
     let is_tcp = default_guard.frontend().route().listener.is_tcp;
     let listener = match protocol {

@@ -12,22 +12,13 @@ use uuid::Uuid;
 use super::{INTERVAL, Reconciler, pause};
 use crate::{
     cloud::{membership, references::Cursors},
-    desired_state::{DesiredPool, DesiredState},
+    desired_state::DesiredPool,
     editor::SyncGuests,
+    plan::{Plan, Property},
 };
 
 /// All pools are compared at this interval, in case a change was missed.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(600);
-
-fn has_groups(pool: &DesiredPool) -> bool {
-    pool.record.as_ref().is_some_and(|record| !record.groups.is_empty())
-}
-
-/// Whether a pool follows a placement group or has a member that follows a port.
-fn follows_guests(pool: &DesiredPool) -> bool {
-    has_groups(pool)
-        || pool.members.values().filter_map(|member| member.guest).any(|guest| guest.port.is_some())
-}
 
 impl Reconciler {
     pub(super) async fn sync_guests(&self) {
@@ -36,14 +27,14 @@ impl Reconciler {
         let mut synced = BTreeMap::new();
         let mut resynced_at = Instant::now();
         while self.editor.cloud.has_networks() {
-            self.until_needed(|state| state.pools.values().any(|pool| follows_guests(pool))).await;
+            self.until_needed(|plan| plan.index.has(Property::FollowsGuests)).await;
             let started_at = Instant::now();
             if resynced_at.elapsed() > RESYNC_INTERVAL {
                 synced.clear();
                 resynced_at = started_at;
             }
             if let Some((plan, _)) = self.leader_state().await {
-                self.sync_changed_pools(&plan.source, &mut cursors, &mut synced).await;
+                self.sync_changed_pools(&plan, &mut cursors, &mut synced).await;
             }
             pause(INTERVAL, started_at).await;
         }
@@ -51,14 +42,15 @@ impl Reconciler {
 
     async fn sync_changed_pools(
         &self,
-        state: &DesiredState,
+        plan: &Plan,
         cursors: &mut Cursors,
         synced: &mut BTreeMap<Uuid, Arc<DesiredPool>>,
     ) {
-        let follows_groups = state.pools.values().any(|pool| has_groups(pool));
+        let state = &plan.source;
+        let follows_groups = plan.index.has(Property::FollowsGroups);
         let changes = self.editor.cloud.changes(cursors, follows_groups).await;
         synced.retain(|id, pool| state.pools.get(id).is_some_and(|current| Arc::ptr_eq(current, pool)));
-        for (id, pool) in state.pools.iter().filter(|(_, pool)| follows_guests(pool)) {
+        for (id, pool) in plan.pools_with(Property::FollowsGuests) {
             let Some(record) = &pool.record else { continue };
             let project = state.project_of(record.balancer);
             if synced.contains_key(id) && !changes.concern(project) {

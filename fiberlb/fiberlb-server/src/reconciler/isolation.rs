@@ -17,10 +17,9 @@ use crate::{
     desired_state::DesiredState,
     metadata::{
         keys,
-        records::MemberRecord,
         sharing::{BlockRecord, GrantsRecord},
     },
-    plan::Plan,
+    plan::{Plan, Property},
 };
 
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -48,12 +47,7 @@ impl Reconciler {
     }
 
     async fn hosts_in_use(self) -> Option<Hosts> {
-        let plan = self.leading_plan().await?;
-        let mut hosts = Hosts::new();
-        for (name, name_use) in plan.host_names.uses() {
-            hosts.entry(name_use.project.clone()).or_default().insert(name.to_owned());
-        }
-        Some(hosts)
+        Some(self.leading_plan().await?.host_names.by_project())
     }
 
     async fn follow_grants(&self, condition: &Condition) {
@@ -141,13 +135,8 @@ impl Reconciler {
 }
 
 /// Whether [`member_queries`] may have a result, or a block may have to be lifted.
-fn needs_recheck(state: &DesiredState) -> bool {
-    let mut members = state.pools.values().flat_map(|pool| pool.members.values());
-    let has_fixed_address = |member: &MemberRecord| match member.guest {
-        Some(guest) => guest.port.is_none() || member.monitor_address.is_some(),
-        None => member.is_restricted,
-    };
-    !state.isolation.blocked_members.is_empty() || members.any(has_fixed_address)
+fn needs_recheck(plan: &Plan) -> bool {
+    !plan.source.isolation.blocked_members.is_empty() || plan.index.has(Property::HasFixedAddresses)
 }
 
 /// The member and monitor addresses that PrismNET must still accept, by project.

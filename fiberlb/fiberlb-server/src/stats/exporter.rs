@@ -178,7 +178,7 @@ mod tests {
         let dir = TempDir::new().unwrap();
         let store = EmbeddedStore::open(dir.path(), NAMESPACE, REQUEST_TIMEOUT).await.unwrap();
         let store = ServiceStore::over(Arc::new(store));
-        let exports = Exports::open().next(&example_state(None).0);
+        let exports = crate::plan::Plan::initial(Arc::default()).next(&example_state(None).0).exports;
         let address = exports.socket().unwrap().local_addr().unwrap();
         let (_plans, exports) = watch::channel(exports);
         let exporter = Exporter { exports, nodes: NodeCache::start(&store, Verdicts::on(&[])) };

@@ -12,13 +12,15 @@ use std::{
 };
 
 use fiberlb_proto::v1::{MemberSpec, PoolSpec, ProxyProtocol};
+use imbl::OrdMap;
 use metadata_store::Version;
 use uuid::Uuid;
 
 use crate::{
     desired_state::{DesiredPool, DesiredState},
     editor::Stored,
-    metadata::records::{BalancerRecord, ListenerProtocol, ListenerRecord, MemberRecord},
+    metadata::records::{BalancerRecord, ListenerRecord, MemberRecord},
+    plan::{Index, Property},
     spec::{self, Privileges},
     status::{PoolTree, Tree},
 };
@@ -32,7 +34,8 @@ pub(crate) struct Exports {
     /// Keyed by the address of the metrics listener.
     balancers: BTreeMap<SocketAddr, Arc<ExportedBalancer>>,
     /// All listeners, including disabled ones.
-    listeners: Arc<BTreeSet<Uuid>>,
+    listeners: OrdMap<Uuid, ListenerRecord>,
+    unreadable_listeners: BTreeSet<Uuid>,
     /// The version of the desired state that this was built from.
     version: Version,
 }
@@ -62,20 +65,18 @@ impl Exports {
     }
 
     /// Builds the exports for a new desired state, keeping the socket.
-    pub(crate) fn next(&self, desired: &DesiredState) -> Self {
-        let is_metrics = |record: &ListenerRecord| record.protocol == ListenerProtocol::Prometheus;
-        let listeners = desired.listeners.iter().filter(|(_, record)| is_metrics(record));
-        let entry = |(id, record): (&Uuid, &ListenerRecord)| {
-            let exported = ExportedBalancer::new(*id, record.balancer, desired)?;
+    pub(crate) fn next(&self, desired: &DesiredState, index: &Index) -> Self {
+        let entry = |id: Uuid| {
+            let record = desired.listeners.get(&id)?;
+            let exported = ExportedBalancer::new(id, record.balancer, desired, index)?;
             let address = exported.balancer.address.unwrap_or(IpAddr::V6(Ipv6Addr::UNSPECIFIED));
             Some((SocketAddr::new(address, record.port), Arc::new(exported)))
         };
         Self {
             socket: self.socket.clone(),
-            balancers: listeners.filter_map(entry).collect(),
-            listeners: Arc::new(
-                desired.listeners.keys().chain(&desired.unreadable.listeners).copied().collect(),
-            ),
+            balancers: index.with(Property::ServesMetrics).filter_map(entry).collect(),
+            listeners: desired.listeners.clone(),
+            unreadable_listeners: desired.unreadable.listeners.clone(),
             version: desired.version,
         }
     }
@@ -103,19 +104,18 @@ impl Exports {
 
     /// Whether a listener that existed at `version` has since been deleted.
     pub(super) fn is_deleted(&self, listener: Uuid, version: Version) -> bool {
-        self.version > version && !self.listeners.contains(&listener)
+        self.version > version
+            && !self.listeners.contains_key(&listener)
+            && !self.unreadable_listeners.contains(&listener)
     }
 }
 
 impl ExportedBalancer {
     /// Returns `None` if the load balancer does not exist.
-    fn new(listener: Uuid, id: Uuid, desired: &DesiredState) -> Option<Self> {
-        let is_own = |(_, record): &(&Uuid, &ListenerRecord)| record.balancer == id;
-        let listeners = desired.listeners.iter().filter(is_own);
-        let pools = desired.pools.iter().filter(|(_, pool)| {
-            let record = pool.record.as_ref();
-            record.is_some_and(|record| record.balancer == id)
-        });
+    fn new(listener: Uuid, id: Uuid, desired: &DesiredState, index: &Index) -> Option<Self> {
+        let children = || index.with(Property::RefersTo(id));
+        let listeners = children().filter_map(|id| desired.listeners.get_key_value(&id));
+        let pools = children().filter_map(|id| desired.pools.get_key_value(&id));
         Some(Self {
             listener,
             id,
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn metrics_listener_has_exporter_as_member() {
         let (desired, metrics) = example_state(None);
-        let initial = Plan { exports: Exports::open(), ..Plan::default() };
+        let initial = Plan::initial(Arc::default());
         let address = initial.exports.socket().unwrap().local_addr().unwrap();
         let plan = initial.next(&desired);
         let listener = plan.listeners.values().find(|listener| listener.id == metrics).unwrap();
@@ -187,10 +187,10 @@ mod tests {
     fn balancer_is_found_by_destination_address() {
         let is_exported =
             |exports: &Exports, address: &str| exports.balancer_at(address.parse().unwrap()).is_some();
-        let wildcard = Exports::default().next(&example_state(None).0);
+        let wildcard = Plan::default().next(&example_state(None).0).exports;
         assert!(is_exported(&wildcard, "10.0.0.1:8088") && is_exported(&wildcard, "[fd00::1]:8088"));
         assert!(!is_exported(&wildcard, "10.0.0.1:80"));
-        let exports = Exports::default().next(&example_state(Some("10.0.0.9")).0);
+        let exports = Plan::default().next(&example_state(Some("10.0.0.9")).0).exports;
         assert!(is_exported(&exports, "10.0.0.9:8088") && is_exported(&exports, "[::ffff:10.0.0.9]:8088"));
         assert!(!is_exported(&exports, "10.0.0.1:8088"));
         let tree = wildcard.balancer_at("10.0.0.1:8088".parse().unwrap()).unwrap().tree();
@@ -200,7 +200,7 @@ mod tests {
     #[test]
     fn listener_counts_as_deleted_only_in_newer_state() {
         let (desired, metrics) = example_state(None);
-        let exports = Exports::default().next(&desired);
+        let exports = Plan::default().next(&desired).exports;
         let deleted = Uuid::now_v7();
         assert!(exports.is_deleted(deleted, Version(6)) && !exports.is_deleted(deleted, Version(7)));
         assert!(!exports.is_deleted(metrics, Version(6)));

@@ -211,7 +211,8 @@ mod tests {
     }
 
     fn node_history(dir: &TempDir) -> NodeHistory {
-        let plan = Plan { version: Version(1), ..Plan::default() };
+        let mut plan = Plan::default();
+        plan.version = Version(1);
         NodeHistory::new("host-1", dir.path(), watch::channel(Arc::new(plan)).1)
     }
 

@@ -6,6 +6,7 @@ use photon_records::DesiredState as _;
 use super::*;
 use crate::{
     certificates::examples::{self, record},
+    desired_state::DesiredState,
     metadata::keys::{self, Kind},
     plan::{self, Plan},
 };

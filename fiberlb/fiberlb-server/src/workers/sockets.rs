@@ -6,8 +6,9 @@
 
 use std::{
     collections::BTreeSet,
-    io,
+    io, mem,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener},
+    sync::Arc,
 };
 
 use metadata_store::Version;
@@ -18,7 +19,7 @@ use uuid::Uuid;
 
 use super::errors::ListenerErrors;
 use super::port_probe::PortProbe;
-use crate::{plan::Plan, reports::Reports};
+use crate::{maps::changed_keys, plan::Plan, reports::Reports};
 
 /// The listen backlog per worker. The kernel caps it at `net.core.somaxconn`.
 const BACKLOG: i32 = 4_096;
@@ -31,6 +32,7 @@ pub(super) struct TcpSockets {
     unbound: BTreeSet<SocketAddr>,
     probe: PortProbe,
     errors: ListenerErrors,
+    applied: Arc<Plan>,
     /// Provides the previous process's sockets, and passes these on to the next.
     takeover: Takeover,
 }
@@ -46,6 +48,7 @@ impl TcpSockets {
             unbound: BTreeSet::new(),
             probe: PortProbe::default(),
             errors: ListenerErrors::default(),
+            applied: Arc::default(),
             takeover: Takeover::default(),
         }
     }
@@ -65,7 +68,7 @@ impl TcpSockets {
 
     /// Binds the plan's new addresses, and returns the new sockets per worker. The workers close the sockets
     /// of removed addresses.
-    pub(super) fn reconcile(&mut self, plan: &Plan, reports: &Reports) -> Vec<Vec<BoundTcp>> {
+    pub(super) fn reconcile(&mut self, plan: &Arc<Plan>, reports: &Reports) -> Vec<Vec<BoundTcp>> {
         let removed = self.bound.extract_if(.., |address| !plan.listeners.contains_key(address));
         for address in removed {
             self.takeover.forget(&takeover_name(address));
@@ -73,12 +76,12 @@ impl TcpSockets {
         }
         self.unbound.retain(|address| plan.listeners.contains_key(address));
         let mut new_sockets: Vec<Vec<BoundTcp>> = (0..self.workers).map(|_| Vec::new()).collect();
+        self.report_bound_listeners(plan, reports);
         for address in plan.listeners.keys() {
-            let listeners = plan.listeners_at(*address);
             if self.bound.contains(address) {
-                listeners.for_each(|listener| self.errors.report(listener, plan, reports));
                 continue;
             }
+            let listeners = plan.listeners_at(*address);
             match self.open(*address, plan.addresses.contains_key(&address.ip())) {
                 Ok(sockets) => {
                     for (index, socket) in sockets.into_iter().enumerate() {
@@ -102,6 +105,21 @@ impl TcpSockets {
             }
         }
         new_sockets
+    }
+
+    /// Reports the errors that may have changed since the last plan, for the addresses that are already bound.
+    fn report_bound_listeners(&mut self, plan: &Arc<Plan>, reports: &Reports) {
+        let previous = mem::replace(&mut self.applied, Arc::clone(plan));
+        let mut keys = match previous.outdated == plan.outdated {
+            true => changed_keys(&previous.sites, &plan.sites),
+            false => plan.sites.keys().copied().collect(),
+        };
+        keys.retain(|(address, _)| self.bound.contains(address));
+        let sites = keys.iter().filter_map(|key| plan.sites.get(key));
+        let defaults = self.bound.iter().filter_map(|address| plan.default_at(*address));
+        for listener in sites.chain(defaults) {
+            self.errors.report(listener, plan, reports);
+        }
     }
 
     /// Inherits or binds the sockets of an address, at least one per worker. Every inherited socket is used,

@@ -5,7 +5,7 @@ mod udp;
 use std::{
     cell::RefCell,
     collections::{BTreeMap, HashMap},
-    io,
+    io, mem,
     net::SocketAddr,
     rc::Rc,
     sync::Arc,
@@ -24,6 +24,7 @@ use uuid::Uuid;
 use super::{accept::accept_loop, scoreboard::Scoreboard, sockets::BoundTcp, udp::BoundUdp};
 use crate::{
     access_log::{LogBuffer, LogQueue},
+    maps::changed_keys,
     plan::{Listener, Plan},
     proxy::{Frontend, RetryBudget, Route, WorkerContext},
 };
@@ -52,6 +53,7 @@ pub(super) enum WorkerCommand {
 pub(super) struct Worker {
     context: Rc<WorkerContext>,
     routes: Routes,
+    applied: Arc<Plan>,
     tcp_frontends: BTreeMap<SocketAddr, Rc<Frontend>>,
     /// The frontends of listeners with host names. They get their connections from the port's entry in
     /// `tcp_frontends`.
@@ -103,6 +105,7 @@ impl Worker {
         Self {
             context,
             routes,
+            applied: Arc::default(),
             tcp_frontends,
             sites: BTreeMap::new(),
             udp_frontends,
@@ -176,32 +179,54 @@ impl Worker {
     }
 
     /// Applies a plan to the TCP frontends, opening new ones before closing old ones.
-    fn apply_plan(&mut self, plan: &Plan, sockets: Vec<BoundTcp>) {
+    fn apply_plan(&mut self, plan: &Arc<Plan>, sockets: Vec<BoundTcp>) {
+        let opened: Vec<SocketAddr> = sockets.iter().map(|(address, _)| *address).collect();
         for (address, socket) in sockets {
             let result = plan.listeners.get(&address).map(|listener| self.open(address, listener, socket));
             if let Some(Err(error)) = result {
                 tracing::error!(%address, %error, "could not register a listening socket; this worker will not accept on it");
             }
         }
+        let previous = mem::replace(&mut self.applied, Arc::clone(plan));
+        let changed_sites = changed_keys(&previous.sites, &plan.sites);
         let Self { context, routes, tcp_frontends, sites, closed, .. } = self;
+        let mut routed = context.frontends.borrow_mut();
+        // Remove before adding, because a listener may move between a port's default and its sites.
+        for listener in previous.listeners.values() {
+            routed.remove(&listener.id);
+        }
         tcp_frontends.retain(|address, frontend| {
             update_or_close(frontend, plan.listeners.get(address), context, routes, closed)
         });
-        sites.retain(|key, frontend| update_or_close(frontend, plan.sites.get(key), context, routes, closed));
-        for (key, listener) in &plan.sites {
-            sites.entry(*key).or_insert_with(|| Frontend::new(key.0.port(), routes.route(listener)));
+        for key @ (_, id) in &changed_sites {
+            if let Some(frontend) = sites.get(key)
+                && !update_or_close(frontend, plan.sites.get(key), context, routes, closed)
+            {
+                sites.remove(key);
+                routed.remove(id);
+            }
         }
-        let mut routed = HashMap::new();
-        let site_frontends = sites.iter().map(|((address, _), frontend)| (address, frontend));
-        for (address, frontend) in tcp_frontends.iter().chain(site_frontends) {
+        let opened_sites = opened
+            .into_iter()
+            .flat_map(|address| plan.listeners_at(address).map(move |listener| (address, listener.id)));
+        for key @ (address, id) in changed_sites.into_iter().chain(opened_sites) {
+            if let Some((port, listener)) = tcp_frontends.get(&address).zip(plan.sites.get(&key)) {
+                let frontend = sites.entry(key).or_insert_with(|| port.new_site(routes.route(listener)));
+                routed.insert(id, Rc::clone(frontend));
+            }
+        }
+        for (address, frontend) in &*tcp_frontends {
             let router = plan.routers.get(address);
             frontend.set_router(router.cloned());
             if router.is_some() {
                 routed.insert(frontend.route().listener.id, Rc::clone(frontend));
             }
         }
-        context.frontends.replace(routed);
-        routes.selections.retain(|pool, _| plan.pools.contains_key(pool));
+        for pool in changed_keys(&previous.pools, &plan.pools) {
+            if !plan.pools.contains_key(&pool) {
+                routes.selections.remove(&pool);
+            }
+        }
     }
 
     fn open(

@@ -21,7 +21,7 @@ impl Client {
             return None;
         }
         let host = request.host;
-        let listener = self.guard.frontend().router.borrow().as_ref()?.select(host)?;
+        let listener = self.guard.frontend().router().as_ref()?.select(host)?;
         let frontend = self.worker.frontend(listener)?;
         let listener = &frontend.route().listener;
         let is_plaintext = self.tls_audience.is_none() && listener.tls.is_none() && !listener.is_tcp;

@@ -83,7 +83,8 @@ fn broken_auth_server_denies_the_request() {
     }
     // Without the auth pool, the default pool must not stand in. Its silent member would cause a 504.
     site.edit(|state| {
-        state.pools.retain(|id, _| state.listeners.values().any(|listener| listener.pool == Some(*id)))
+        let is_default = |id| state.listeners.values().any(|listener| listener.pool == Some(id));
+        state.pools = state.pools.clone().into_iter().filter(|(id, _)| is_default(*id)).collect();
     });
     assert_eq!(head_status(&mut site.client(), "/admin", ""), "503");
 }

@@ -190,7 +190,7 @@ impl Site {
     pub(super) fn enable_tls(&mut self, host: &str) -> String {
         let (id, certificate) =
             self.add_certificate(|vault, id| certificates::examples::record(vault, id, host));
-        for listener in self.desired.listeners.values_mut() {
+        for (_, listener) in &mut self.desired.listeners {
             let tls = listener.certificates.take().map(|record| record.tls).unwrap_or_default();
             listener.certificates = Some(ListenerTlsRecord { default: id, by_host: Vec::new(), tls });
         }
@@ -200,7 +200,7 @@ impl Site {
 
     /// Changes the listener, and waits until the change is applied.
     pub(super) fn change(&mut self, change: impl FnOnce(&mut ListenerRecord)) {
-        if let Some(listener) = self.desired.listeners.values_mut().next() {
+        if let Some((_, listener)) = self.desired.listeners.iter_mut().next() {
             change(listener);
         }
         self.apply();

@@ -53,6 +53,34 @@ fn plaintext_connection_follows_each_host() {
 }
 
 #[test]
+fn site_is_served_after_swapping_roles_with_default_listener() {
+    let [first, second] = [(); 2].map(|()| Member::new());
+    let mut site = Site::new(&[&first]);
+    site.add_shared_listener("a", &second, None);
+    site.edit(|state| {
+        for (_, listener) in &mut state.listeners {
+            let names = &mut listener.handling.host_names;
+            *names = Vec::from_iter(names.is_empty().then(|| "b.example".to_owned()));
+        }
+    });
+    let mut client = site.client();
+    for (host, member) in [("b.example", &first), ("other.example", &second), ("b.example", &first)] {
+        assert_served(&mut client, host, member);
+    }
+}
+
+#[test]
+fn connection_of_unchanged_site_reaches_later_site() {
+    let [default, a, b] = [(); 3].map(|()| Member::new());
+    let mut site = Site::new(&[&default]);
+    site.add_shared_listener("a", &a, None);
+    let mut client = site.client();
+    assert_served(&mut client, "a.example", &a);
+    site.add_shared_listener("b", &b, None);
+    assert_served(&mut client, "b.example", &b);
+}
+
+#[test]
 fn proxy_header_does_not_carry_over_to_another_listener() {
     let [default, a] = [(); 2].map(|()| Member::new());
     let mut site =
@@ -107,8 +135,8 @@ fn tls_connections_and_sessions_stay_with_their_listener() {
         assert_eq!(visit(&site, &a), Some(HandshakeKind::Full));
         assert_eq!(visit(&site, &a), Some(HandshakeKind::Resumed));
         site.edit(|state| {
-            state.listeners.values_mut().next_back().unwrap().handling.host_names =
-                vec!["a.example".to_owned()];
+            let newest = *state.listeners.keys().next_back().unwrap();
+            state.listeners[&newest].handling.host_names = vec!["a.example".to_owned()];
             state.isolation.grants = [("a.example".to_owned(), "b".to_owned())].into_iter().collect();
         });
         assert_eq!(visit(&site, &b), Some(HandshakeKind::Full));
