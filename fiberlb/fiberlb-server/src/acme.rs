@@ -1,7 +1,7 @@
 //! Automatic certificate issuance and renewal with ACME (RFC 8555).
 //!
 //! The user chooses the host names. All other state is in the certificate's record (`metadata::acme`). While
-//! a CA is chosen, every process scans these records whenever one changes or an order is due.
+//! a CA is chosen, every process scans these records whenever one changes or an order is due (`scanner`).
 //! `schedule` decides which orders to start, `order` runs one of them, `ca` manages the accounts, and `http`
 //! is the transport. `error` defines the failures, and `metrics` reports certificates that are failing or
 //! overdue.
@@ -25,15 +25,12 @@ mod error;
 mod http;
 mod metrics;
 mod order;
+mod scanner;
 mod schedule;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use metadata_store::{Cache, CacheLimits, Entity, MetadataStore, Record, Version};
+use metadata_store::{Cache, CacheLimits, Entity, MetadataStore, Version};
 use photon_records::{read, unix_ms};
 use photon_runtime::{Budget, Context, StartError, errors::chain};
 use serde::{Deserialize, Serialize};
@@ -52,19 +49,19 @@ use self::{
     error::OrderError,
     metrics::OrderMetrics,
     order::OrderTask,
-    schedule::{DueOrder, OrderSpec, Schedule, SuspectTimes, build_schedule, nominal_renewal_unix_ms},
+    scanner::Scanner,
+    schedule::{DueOrder, Schedule, SuspectTimes, build_schedule},
 };
 pub(crate) use self::{
     challenges::Responders,
     schedule::{Failure, NO_LISTENER_MESSAGE, OVERDUE_MESSAGE, OrderStatus},
 };
 use crate::{
-    certificates::CertificateInfo,
-    editor::{ClaimOrder, EditError, Editor, OrderStep, RecordOrderStep, Stored},
+    editor::{ClaimOrder, EditError, Editor, OrderStep, RecordOrderStep},
     metadata::{
-        acme::{AcmeCaRecord, AcmeRecord},
+        acme::AcmeRecord,
         keys::{self, Kind},
-        records::{CertificateRecord, ListenerRecord},
+        records::CertificateRecord,
     },
     nodes::NodeCache,
 };
@@ -86,14 +83,6 @@ struct OrderProcessor {
     nodes: NodeCache,
     certificates: Arc<Cache>,
     stopping: CancellationToken,
-}
-
-/// The state that is carried from one scan of the certificates to the next.
-#[derive(Debug, Default)]
-struct ScanState {
-    /// For each certificate, its record version and the renewal time derived from its validity period.
-    renewal_times: BTreeMap<Uuid, (Version, u64)>,
-    doubts: SuspectTimes,
 }
 
 /// The subset of a certificate's record that this module reads.
@@ -168,7 +157,8 @@ impl OrderProcessor {
         let mut settings = self.settings.versions();
         let mut tasks = JoinSet::new();
         let mut in_flight = BTreeMap::<Uuid, AbortHandle>::new();
-        let mut state = ScanState::default();
+        let mut scanner = Scanner::default();
+        let mut suspect_times = SuspectTimes::default();
         let slots = Budget::default();
         while !self.stopping.is_cancelled() && self.is_enabled() {
             certificates.mark_unchanged();
@@ -176,8 +166,14 @@ impl OrderProcessor {
             settings.mark_unchanged();
             in_flight.retain(|_, task| !task.is_finished());
             let now_unix_ms = unix_ms();
+            let specs = scanner.scan(
+                &self.certificates.snapshot(),
+                &listener_cache.snapshot(),
+                &self.settings.snapshot(),
+            );
+            let running = in_flight.keys().copied().collect();
             let Schedule { due, next_unix_ms } =
-                self.schedule(&listener_cache, &in_flight.keys().copied().collect(), &mut state, now_unix_ms);
+                build_schedule(specs, &running, &mut suspect_times, now_unix_ms);
             for due in due {
                 let Some(slot) = slots.try_acquire_share(due.project.clone(), CONCURRENT_ORDERS_MAX) else {
                     continue;
@@ -206,53 +202,6 @@ impl OrderProcessor {
         }
         // Wait for the tasks to release their claims, so that other processes can resume the orders.
         while tasks.join_next().await.is_some() {}
-    }
-
-    fn schedule(
-        &self,
-        listener_cache: &Cache,
-        in_flight: &BTreeSet<Uuid>,
-        state: &mut ScanState,
-        now_unix_ms: u64,
-    ) -> Schedule {
-        let certificates = self.certificates.snapshot();
-        let listeners = listener_cache.snapshot();
-        let all_certificates = keys::all(Kind::Certificate, None);
-        let all_listeners = keys::all(Kind::Listener, None);
-        let mut responders = BTreeMap::<String, Responders>::new();
-        let listeners = listeners.under(&all_listeners);
-        for listener in listeners.filter_map(|stored| Stored::<ListenerRecord>::read(stored).ok()) {
-            responders.entry(listener.project).or_default().add(listener.id, &listener.record);
-        }
-        let mut renewal_times = BTreeMap::new();
-        let ca: Option<AcmeCaRecord> =
-            self.settings.snapshot().get(keys::ACME_CA).and_then(|ca| ca.decode().ok());
-        // Records that only a newer release can decode are left to the processes that run it.
-        let to_spec = |stored: &Record| {
-            let Stored { project, id, version, record } = Stored::<AcmeCertificate>::read(stored).ok()?;
-            let acme = record.acme?.for_ca(ca.as_ref());
-            let chain = record.chain;
-            let cached = state
-                .renewal_times
-                .get(&id)
-                .filter(|(cached_version, _)| *cached_version == version)
-                .map(|(_, cached)| *cached);
-            let compute = || {
-                if acme.is_placeholder {
-                    0
-                } else {
-                    nominal_renewal_unix_ms(&CertificateInfo::from_pem(&chain))
-                }
-            };
-            let renewal_unix_ms = cached.unwrap_or_else(compute);
-            renewal_times.insert(id, (version, renewal_unix_ms));
-            let has_challenge =
-                !responders.entry(project.clone()).or_default().attempts(&acme, false).is_empty();
-            Some(OrderSpec { project, id, acme, nominal_renewal_unix_ms: renewal_unix_ms, has_challenge })
-        };
-        let specs: Vec<OrderSpec> = certificates.under(&all_certificates).filter_map(to_spec).collect();
-        state.renewal_times = renewal_times;
-        build_schedule(&specs, in_flight, &mut state.doubts, now_unix_ms)
     }
 
     /// Orders a certificate, then waits until the local cache reflects the outcome.
@@ -298,10 +247,12 @@ impl OrderProcessor {
         let certificate = *certificate;
         let observed_due_unix_ms = *recorded_unix_ms;
         let ca = &self.ca.get(&self.editor).await?;
-        let responders = &self.editor.challenge_listeners(project).await?;
         let key = keys::object(Kind::Certificate, project, certificate);
         let stored = read::<AcmeCertificate>(self.editor.store(), &key).await?;
-        let unclaimed = stored.and_then(|(_, record)| record.acme).unwrap_or_default();
+        let (read_version, unclaimed) =
+            stored.and_then(|(version, record)| Some((version, record.acme?))).unwrap_or_default();
+        let responders =
+            &Box::pin(self.editor.challenge_listeners(project, &unclaimed, read_version)).await?;
         let has_zones = Box::pin(self.has_zones(project, &unclaimed, responders)).await?;
         let claim = Uuid::now_v7();
         let is_answered = !responders.attempts(&unclaimed, has_zones).is_empty();

@@ -3,17 +3,24 @@
 //! Unless the user has chosen a type, a first attempt tries each possible one in turn. CAs limit failed
 //! validations, so each retry tries only the next type, and a renewal starts with the one that succeeded.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
 use crate::{
+    desired_state::DesiredState,
+    host_names::covers,
     metadata::{
         acme::{AcmeRecord, Challenge},
         records::{ListenerProtocol, ListenerRecord},
+        tls::Authentication,
     },
     plan::HTTP_PORT,
 };
+
+/// How many equivalent listeners with other host names also answer an order's challenges. Every node rebuilds the
+/// listeners of an order, so it must not name all sites of a large project.
+const FALLBACKS_MAX: usize = 4;
 
 /// The listeners of one project that can answer challenges.
 #[derive(Debug, Clone, Default)]
@@ -25,6 +32,30 @@ pub(crate) struct Responders {
 }
 
 impl Responders {
+    /// Selects the listeners that may get requests for `hosts`, and a few others on each port. The others answer
+    /// if no listener has the name yet, or if the CA cannot pass that listener's restrictions.
+    pub(crate) fn select(state: &DesiredState, project: &str, hosts: &[String]) -> Self {
+        let mut responders = Self::default();
+        let mut fallbacks = BTreeMap::<_, usize>::new();
+        // Newest first, because routers prefer the newest responder.
+        for (id, listener) in state.listeners.iter().rev() {
+            if !listener.is_enabled || state.project_of(listener.balancer) != project {
+                continue;
+            }
+            let Some(balancer) = state.balancers.get(&listener.balancer) else { continue };
+            let names = &listener.handling.host_names;
+            let has_host = names.iter().any(|name| hosts.iter().any(|host| covers(name, host)));
+            let is_usable = balancer.is_enabled && is_open(listener);
+            let class = (balancer.address, listener.port, listener.protocol as u8, is_usable);
+            let count = fallbacks.entry(class).or_default();
+            *count += 1;
+            if names.is_empty() || has_host || *count <= FALLBACKS_MAX {
+                responders.add(*id, listener);
+            }
+        }
+        responders
+    }
+
     pub(crate) fn add(&mut self, id: Uuid, listener: &ListenerRecord) {
         match listener.protocol {
             _ if !listener.is_enabled => return,
@@ -68,6 +99,15 @@ impl Responders {
     }
 }
 
+/// Whether a listener admits every client's connection.
+fn is_open(listener: &ListenerRecord) -> bool {
+    !listener.handling.restricts_clients()
+        && listener
+            .certificates
+            .as_ref()
+            .is_none_or(|served| served.tls.authentication == Authentication::None)
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Challenge::*, *};
@@ -94,6 +134,31 @@ mod tests {
             [1, 2, 3, 4].map(|failures| attempts(failures, None)),
             [[TlsAlpn], [Http], [Dns], [TlsAlpn]]
         );
+    }
+
+    #[test]
+    fn order_names_own_listener_and_few_others_of_its_project() {
+        let id = Uuid::from_u128;
+        let mut state = DesiredState::default();
+        for (balancer, project) in [(id(100), "shop"), (id(101), "bank")] {
+            state.balancers.insert(balancer, examples::balancer());
+            state.projects.insert(balancer, project.to_owned());
+        }
+        for number in 0..50 {
+            let mut listener = examples::listener(id(100), 443, None);
+            listener.protocol = ListenerProtocol::TerminatedHttps;
+            listener.handling.host_names = vec![format!("s{number}.example")];
+            listener.handling.client_connections_max = 1;
+            state.listeners.insert(id(number), listener);
+        }
+        state.listeners[&id(1)].handling.host_names.clear();
+        state.listeners[&id(2)].handling.client_connections_max = 0;
+        state.listeners[&id(3)].port = 8443;
+        state.listeners[&id(49)].balancer = id(101);
+
+        let responders = Responders::select(&state, "shop", &["s7.example".to_owned()]);
+
+        assert_eq!(responders.listeners(TlsAlpn), [1, 2, 3, 7, 45, 46, 47, 48].map(id).into());
     }
 
     #[test]

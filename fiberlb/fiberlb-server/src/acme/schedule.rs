@@ -59,7 +59,7 @@ pub(super) struct OrderSpec {
     pub(super) acme: AcmeRecord,
     /// The renewal time derived from the certificate's validity period, or 0 if none was issued yet.
     pub(super) nominal_renewal_unix_ms: u64,
-    /// Whether some challenge type is possible without asking FlashDNS.
+    /// False if the order waits for a listener, and still no challenge type is possible without asking FlashDNS.
     pub(super) has_challenge: bool,
 }
 

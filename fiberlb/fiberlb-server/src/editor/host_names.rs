@@ -49,8 +49,16 @@ impl Editor {
         }
     }
 
+    /// Returns a plan of at least `version`, unless this process has no data plane or its plan lags.
+    pub(super) async fn plan_at(&self, version: Version) -> Option<Arc<Plan>> {
+        let mut plans = self.plans.clone()?;
+        let current = plans.wait_for(|plan| plan.version >= version && plan.version > Version::ABSENT);
+        let plan = timeout(PLAN_TIMEOUT, current).await.ok()?.ok()?;
+        Some(Arc::clone(&plan))
+    }
+
     /// Reads the resources that can use host names, of one project or of all.
-    async fn name_users(&self, project: Option<&str>) -> Result<DesiredState, StoreError> {
+    pub(super) async fn name_users(&self, project: Option<&str>) -> Result<DesiredState, StoreError> {
         let mut state = DesiredState::default();
         for balancer in self.scan_all(&keys::all(Kind::Balancer, project), Stored::read).await? {
             state.projects.insert(balancer.id, balancer.project);
@@ -165,10 +173,7 @@ impl Transaction<'_, '_> {
 
     /// Returns the names that the change adds, if a plan of at least `version` shows that it may.
     async fn names_added_to_plan(&mut self, version: Version) -> Result<Option<Vec<String>>, EditError> {
-        let Some(mut plans) = self.editor.plans.clone() else { return Ok(None) };
-        let current = plans.wait_for(|plan| plan.version >= version && plan.version > Version::ABSENT);
-        let plan = timeout(PLAN_TIMEOUT, current).await.ok().and_then(|plan| Some(Arc::clone(&*plan.ok()?)));
-        let Some(plan) = plan else { return Ok(None) };
+        let Some(plan) = self.editor.plan_at(version).await else { return Ok(None) };
         let changed = self.changed_name_users().await?;
         // An uploaded certificate gives its names to listeners that the change does not touch.
         let is_upload =

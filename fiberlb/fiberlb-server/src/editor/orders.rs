@@ -15,7 +15,7 @@ use crate::{
     metadata::{
         acme::{AcmeCaRecord, AcmeRecord, OrderRecord},
         keys::{self, Kind},
-        records::{CertificateRecord, ListenerRecord},
+        records::CertificateRecord,
     },
     spec::{self, InvalidField},
 };
@@ -127,13 +127,20 @@ impl Editor {
         &self.vault
     }
 
-    /// Returns the listeners of a project that can serve ACME challenges.
-    pub(crate) async fn challenge_listeners(&self, project: &str) -> Result<Responders, EditError> {
-        let mut responders = Responders::default();
-        for listener in self.objects::<ListenerRecord>(Kind::Listener, project).await? {
-            responders.add(listener.id, &listener.record);
+    /// Returns the listeners that are to serve the challenges of a certificate that was read at `version`.
+    pub(crate) async fn challenge_listeners(
+        &self,
+        project: &str,
+        acme: &AcmeRecord,
+        version: Version,
+    ) -> Result<Responders, EditError> {
+        // The listener that a waiting order needs is newer than the certificate, so the plan may still lack it.
+        if acme.failure != NO_LISTENER_MESSAGE
+            && let Some(plan) = self.plan_at(version).await
+        {
+            return Ok(Responders::select(&plan.source, project, &acme.hosts));
         }
-        Ok(responders)
+        Ok(Responders::select(&self.name_users(Some(project)).await?, project, &acme.hosts))
     }
 
     /// The CA that an operator has chosen through the API, with the record's version.

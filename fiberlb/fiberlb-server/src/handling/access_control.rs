@@ -80,7 +80,7 @@ impl AccessControl {
         let HandlingRecord { allowed_cidrs, client_requests_max, client_connections_max, .. } = record;
         let requests_max = *client_requests_max;
         let connections_max = *client_connections_max;
-        if allowed_cidrs.is_empty() && requests_max == 0 && connections_max == 0 {
+        if !record.restricts_clients() {
             return None;
         }
         let is_same = |previous: &&Arc<Self>| {

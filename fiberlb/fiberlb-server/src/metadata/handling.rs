@@ -59,6 +59,11 @@ impl HandlingRecord {
         let auth_pools = self.access_rules.iter().filter_map(AccessRuleRecord::auth_pool);
         self.policies.iter().flat_map(PolicyRecord::pools).chain(auth_pools)
     }
+
+    /// Whether the listener has an allowlist or limits per client.
+    pub(crate) fn restricts_clients(&self) -> bool {
+        !self.allowed_cidrs.is_empty() || self.client_requests_max > 0 || self.client_connections_max > 0
+    }
 }
 
 /// Changes to forwarded requests and their responses.
