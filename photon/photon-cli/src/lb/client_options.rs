@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use clap::Args;
 use fiberlb_proto::v1::{
-    Cidrs, GetBudgetsRequest, HostNames, InsertHeaders, ListenerSpec, SessionPersistence,
+    Cidrs, HostNames, InsertHeaders, ListHostNamesRequest, ListenerSpec, SessionPersistence,
     SessionPersistenceType as Type,
 };
 use tonic::Code;
@@ -75,8 +75,10 @@ impl WebOptions {
         if !self.is_used() {
             return Ok(());
         }
-        let request = session.request(GetBudgetsRequest { project: session.project() });
-        let response = session.client.sharing().get_budgets(request).await;
+        // A server that knows host names refuses this token before it reads any of them.
+        let page_token = "probe".to_owned();
+        let request = session.request(ListHostNamesRequest { project: session.project(), page_token });
+        let response = session.client.sharing().list_host_names(request).await;
         let is_older = response.is_err_and(|status| status.code() == Code::Unimplemented);
         ensure!(
             !is_older,
