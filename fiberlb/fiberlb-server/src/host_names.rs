@@ -163,7 +163,7 @@ impl HostNames {
 
     /// The uses of a name, and of the wildcard that matches it.
     fn covering(&self, name: &str) -> impl Iterator<Item = &NameUse> {
-        self.uses_of(name).chain(self.uses_of(&["*.", parent(name)].concat()))
+        self.uses_of(name).chain(self.uses_of(&wildcard_for(name)))
     }
 
     /// Why a normalized name does not belong to a project.
@@ -180,6 +180,21 @@ impl HostNames {
         let has_priority =
             |other: &NameUse| other.project != project && first_own.is_none_or(|own| other.id < own);
         overlapping.any(has_priority).then_some(Conflict::Used)
+    }
+
+    /// A name that a project uses but does not own. `checked` is an earlier state without such a name, which
+    /// limits the search to the changes.
+    pub(crate) fn find_conflict(&self, checked: &Self) -> Option<String> {
+        let has_conflict = |name: &String| {
+            self.uses_of(name).any(|name_use| self.conflict(&name_use.project, name).is_some())
+        };
+        let changed = self.by_name.changed_since(&checked.by_name);
+        if self.grants != checked.grants || changed.iter().any(|name| name.starts_with('*')) {
+            return self.by_name.keys().find(|name| has_conflict(name)).cloned();
+        }
+        let mut affected: BTreeSet<String> = changed.iter().map(|name| wildcard_for(name)).collect();
+        affected.extend(changed);
+        affected.into_iter().find(has_conflict)
     }
 
     /// Whether [`Self::may_serve`] can be false for a project.
@@ -207,6 +222,10 @@ impl HostNames {
 /// The name without its first label.
 pub(crate) fn parent(name: &str) -> &str {
     name.split_once('.').map_or("", |(_, parent)| parent)
+}
+
+fn wildcard_for(name: &str) -> String {
+    ["*.", parent(name)].concat()
 }
 
 /// Whether a name or wildcard, as in a certificate, covers a normalized host name.

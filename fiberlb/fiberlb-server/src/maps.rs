@@ -5,9 +5,11 @@ use std::borrow::Borrow;
 use imbl::{OrdMap, OrdSet, ordmap::DiffItem};
 
 /// The keys that were added, changed or removed. Parts that the maps share are skipped.
-pub(crate) fn changed_keys<K: Ord + Copy, V: PartialEq>(old: &OrdMap<K, V>, new: &OrdMap<K, V>) -> Vec<K> {
+pub(crate) fn changed_keys<K: Ord + Clone, V: PartialEq>(old: &OrdMap<K, V>, new: &OrdMap<K, V>) -> Vec<K> {
     let keys = old.diff(new).map(|item| match item {
-        DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. } => *key,
+        DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. } => {
+            key.clone()
+        }
     });
     keys.collect()
 }
@@ -57,6 +59,11 @@ impl<K: Ord + Clone, V: Ord + Clone> MultiMap<K, V> {
         K: Borrow<Q>,
     {
         self.0.get(key).map_or(0, OrdSet::len)
+    }
+
+    /// The keys whose values differ from those in `previous`.
+    pub(crate) fn changed_since(&self, previous: &Self) -> Vec<K> {
+        changed_keys(&previous.0, &self.0)
     }
 
     pub(crate) fn keys(&self) -> impl ExactSizeIterator<Item = &K> {

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ptr,
     sync::Arc,
 };
 
@@ -46,7 +47,8 @@ impl Scanner {
             *self = Self { ca_version, ..Self::default() };
         }
         let ca: Option<AcmeCaRecord> = ca.and_then(|ca| ca.decode().ok());
-        let changed = changed_keys(self.certificates.under(""), certificates.under(""));
+        let prefix = keys::all(Kind::Certificate, None);
+        let changed = changed_keys(self.certificates.under(&prefix), certificates.under(&prefix));
         let ids: BTreeSet<Uuid> = changed.iter().filter_map(|key| keys::id_of(key)).collect();
         self.specs.retain(|spec| !ids.contains(&spec.id));
         self.specs.extend(changed.iter().filter_map(|key| decode(certificates.get(key)?, ca.as_ref())));
@@ -70,6 +72,10 @@ fn changed_keys<'a>(
     let mut old = old.peekable();
     let mut changed = Vec::new();
     for record in new {
+        // Snapshots share their unchanged records.
+        if old.next_if(|old| ptr::eq(*old, record)).is_some() {
+            continue;
+        }
         while let Some(removed) = old.next_if(|old| old.key < record.key) {
             changed.push(removed.key.as_str());
         }

@@ -35,6 +35,10 @@ pub(crate) struct Changes {
 }
 
 impl Changes {
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.is_everywhere && self.projects.is_empty()
+    }
+
     pub(crate) fn concern(&self, project: &str) -> bool {
         self.is_everywhere || self.projects.contains(project)
     }

@@ -3,8 +3,9 @@
 //! Each pass asks PrismNET and PlasmaVMC which projects have changed. Only their pools, and pools that have changed
 //! themselves, are compared again.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
+use imbl::OrdMap;
 use photon_runtime::errors::chain;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -14,51 +15,60 @@ use crate::{
     cloud::{membership, references::Cursors},
     desired_state::DesiredPool,
     editor::SyncGuests,
+    maps::changed_keys,
     plan::{Plan, Property},
 };
 
 /// All pools are compared at this interval, in case a change was missed.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(600);
 
+/// The state that is carried from one pass to the next.
+#[derive(Debug, Default)]
+struct Progress {
+    cursors: Cursors,
+    /// The pools at the last pass.
+    seen: OrdMap<Uuid, Arc<DesiredPool>>,
+    /// The pools that are not known to agree with the other services.
+    pending: BTreeSet<Uuid>,
+}
+
 impl Reconciler {
     pub(super) async fn sync_guests(&self) {
-        let mut cursors = Cursors::default();
-        // The pools that agreed with the other services, as they were then.
-        let mut synced = BTreeMap::new();
+        let mut progress = Progress::default();
         let mut resynced_at = Instant::now();
         while self.editor.cloud.has_networks() {
             self.until_needed(|plan| plan.index.has(Property::FollowsGuests)).await;
             let started_at = Instant::now();
             if resynced_at.elapsed() > RESYNC_INTERVAL {
-                synced.clear();
+                progress.seen.clear();
                 resynced_at = started_at;
             }
             if let Some((plan, _)) = self.leader_state().await {
-                self.sync_changed_pools(&plan, &mut cursors, &mut synced).await;
+                self.sync_changed_pools(&plan, &mut progress).await;
             }
             pause(INTERVAL, started_at).await;
         }
     }
 
-    async fn sync_changed_pools(
-        &self,
-        plan: &Plan,
-        cursors: &mut Cursors,
-        synced: &mut BTreeMap<Uuid, Arc<DesiredPool>>,
-    ) {
+    async fn sync_changed_pools(&self, plan: &Plan, progress: &mut Progress) {
         let state = &plan.source;
-        let follows_groups = plan.index.has(Property::FollowsGroups);
-        let changes = self.editor.cloud.changes(cursors, follows_groups).await;
-        synced.retain(|id, pool| state.pools.get(id).is_some_and(|current| Arc::ptr_eq(current, pool)));
+        let Progress { cursors, seen, pending } = progress;
+        let changes = self.editor.cloud.changes(cursors, plan.index.has(Property::FollowsGroups)).await;
+        pending.extend(changed_keys(seen, &state.pools));
+        seen.clone_from(&state.pools);
+        if pending.is_empty() && changes.is_empty() {
+            return;
+        }
+        let due = mem::take(pending);
         for (id, pool) in plan.pools_with(Property::FollowsGuests) {
             let Some(record) = &pool.record else { continue };
             let project = state.project_of(record.balancer);
-            if synced.contains_key(id) && !changes.concern(project) {
+            if !due.contains(id) && !changes.concern(project) {
                 continue;
             }
-            synced.remove(id);
+            pending.insert(*id);
             match membership::changes(&self.editor.cloud, project, &record.groups, &pool.members).await {
-                Ok(changes) if changes.is_empty() => drop(synced.insert(*id, Arc::clone(pool))),
+                Ok(changes) if changes.is_empty() => _ = pending.remove(id),
                 Ok(_changes) => {
                     if let Err(error) = self.editor.edit(project, &self.author(), &SyncGuests(*id)).await {
                         tracing::warn!(pool = %id, error = %chain(&error), "could not update the members of a pool");

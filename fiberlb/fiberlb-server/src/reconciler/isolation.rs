@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::{INTERVAL, Reconciler, pause};
 use crate::{
     desired_state::DesiredState,
+    host_names::HostNames,
     metadata::{
         keys,
         sharing::{BlockRecord, GrantsRecord},
@@ -51,16 +52,17 @@ impl Reconciler {
     }
 
     async fn follow_grants(&self, condition: &Condition) {
-        let mut reported_version = Version::ABSENT;
+        let mut without_conflicts = Arc::<HostNames>::default();
         let mut plans = self.plans.clone();
         loop {
             // Limits the rate of passes and of retries.
             next_tick(INTERVAL).await;
             let plan = Arc::clone(&plans.borrow_and_update());
-            if plan.version != reported_version {
-                reported_version = plan.version;
-                report_conflicts(&plan, condition);
+            let conflict = plan.host_names.find_conflict(&without_conflicts);
+            if conflict.is_none() {
+                without_conflicts = Arc::clone(&plan.host_names);
             }
+            report_conflict(conflict, condition);
             let grants = self.projects.domains();
             if grants.as_ref().is_some_and(|grants| *grants != plan.source.isolation.grants) {
                 if let Err(error) = self.copy_grants().await {
@@ -164,10 +166,9 @@ fn member_queries(state: &DesiredState) -> BTreeMap<&str, Vec<(Uuid, MemberQuery
     queries
 }
 
-fn report_conflicts(plan: &Plan, condition: &Condition) {
-    let names = &plan.host_names;
-    match names.uses().find(|(name, name_use)| names.conflict(&name_use.project, name).is_some()) {
-        Some((name, _)) => condition.warn(
+fn report_conflict(name: Option<String>, condition: &Condition) {
+    match name {
+        Some(name) => condition.warn(
             format!("a project uses another project's host name, such as {name}; delete that resource or grant it the name"),
             "photon lb names --conflicts",
         ),

@@ -92,7 +92,12 @@ impl Scoreboard {
         let mut served: Vec<Uuid> = plan.listener_ids().collect();
         served.sort_unstable();
         let mut listeners = self.listeners.write();
-        listeners.retain(|id, _| served.binary_search(id).is_ok());
+        // Both are in ascending order.
+        let mut served = served.iter().peekable();
+        listeners.retain(|id, _| {
+            while served.next_if(|other| *other < id).is_some() {}
+            served.peek() == Some(&id)
+        });
         self.exports.send_replace(plan.exports.clone());
     }
 }

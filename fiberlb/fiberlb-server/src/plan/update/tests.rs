@@ -11,6 +11,7 @@ use crate::{
     certificates::{self, DIGEST_BYTES, Vault},
     cidr::Cidr,
     desired_state::DesiredPool,
+    host_names::HostNames,
     metadata::{
         acme::{AcmeRecord, OrderRecord},
         addresses::{AddressPool, Announcement},
@@ -251,6 +252,28 @@ fn updated_plan_equals_fresh_plan() {
             let fresh = describe(&initial.next(&generator.state));
             for line in 0..updated.len().max(fresh.len()) {
                 assert_eq!(updated.get(line), fresh.get(line), "seed {seed}, step {step}");
+            }
+        }
+    }
+}
+
+#[test]
+fn search_of_changed_names_finds_first_conflict() {
+    let vault = Arc::new(certificates::examples::vault());
+    for seed in 0..photon_testkit::cases(40, 1_000) {
+        let random = StdRng::seed_from_u64(seed);
+        let mut generator = Generator { random, state: DesiredState::default(), vault: Arc::clone(&vault) };
+        let mut checked = HostNames::default();
+        for step in 0..100 {
+            generator.edit();
+            let names = HostNames::collect(&generator.state, &|_| Vec::new());
+
+            let found = names.find_conflict(&checked);
+
+            let expected = names.uses().find(|(name, user)| names.conflict(&user.project, name).is_some());
+            assert_eq!(found.as_deref(), expected.map(|(name, _)| name), "seed {seed}, step {step}");
+            if found.is_none() {
+                checked = names;
             }
         }
     }
