@@ -22,6 +22,18 @@ pub(super) async fn cleanup_in_other_services_survives_crashes(run: Run) -> Resu
     script(run, "owners/crashes.sh").await
 }
 
+pub(super) async fn owners_are_enforced_on_chainfire(run: Run) -> Result<()> {
+    script_on_chainfire(run, "owners/references.sh").await
+}
+
+pub(super) async fn cleanup_survives_crashes_on_chainfire(run: Run) -> Result<()> {
+    script_on_chainfire(run, "owners/crashes.sh").await
+}
+
+async fn script_on_chainfire(run: Run, path: &'static str) -> Result<()> {
+    run_script(run.dir.clone(), path, vec![("METADATA", "chainfire".to_owned())]).await
+}
+
 pub(super) async fn site_changes_keep_pages_protected(run: Run) -> Result<()> {
     script(run, "owners/site.sh").await
 }

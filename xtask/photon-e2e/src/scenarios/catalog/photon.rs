@@ -25,6 +25,8 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    36 one_cloud::guests_share_a_lan_with_other_devices "root ip dig jq nft ping socat keepalived",
     Gate Flaredb    20 owners::owned_and_used_resources_cannot_be_deleted "root ip dig jq nft qemu-system-x86_64 qemu-img",
     Full Flaredb    90 owners::cleanup_in_other_services_survives_crashes "root ip jq nft qemu-system-x86_64 qemu-img",
+    Full Chainfire  20 owners::owners_are_enforced_on_chainfire "root ip dig jq nft qemu-system-x86_64 qemu-img",
+    Full Chainfire  25 owners::cleanup_survives_crashes_on_chainfire "root ip jq nft qemu-system-x86_64 qemu-img",
     Full Flaredb   300 owners::random_use_with_crashes_leaves_nothing_behind "root ip dig jq nft openssl qemu-system-x86_64 qemu-img",
     Full Flaredb   507 isolation::second_project_exhausts_every_budget "root ip curl dig nsupdate jq nft openssl python3 socat qemu-system-x86_64 qemu-img" exclusive,
     Full Flaredb    20 isolation::operator_logs_in_and_deletes_when_namespaces_are_full "root ip curl jq nft qemu-system-x86_64 qemu-img",

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The node n1 with the project shop, which has a network, a zone and an image.
+# The node n1 with the project shop, which has a network, a zone and an image. METADATA selects its backend.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/lan.sh"
 
@@ -13,7 +13,7 @@ crash() { kill_and_wait "$(pid_of "$1")"; }
 image_data() { photon storage object list plasmavmc --project 00000000000000000000000000000001; }
 has_no_image_data() { image_data > objects.txt && fails grep /disk objects.txt; }
 
-up
+start n1 "$PHOTON" up --data n1 --name n1 --address 192.168.1.10 ${METADATA:+--metadata "$METADATA"}
 tenant shop
 as shop net create shop --subnet 10.1.0.0/24
 as shop dns zone create shop.example
