@@ -15,6 +15,7 @@ mod page;
 mod plasmavmc;
 mod results;
 mod s3;
+mod sites;
 mod start;
 mod udp;
 mod watchers;
@@ -63,6 +64,13 @@ pub(crate) enum Bench {
     Idle {
         #[command(flatten)]
         options: idle::Options,
+        /// Write the figures as JSON to this file as well.
+        #[arg(long, value_name = "FILE")]
+        json: Option<PathBuf>,
+    },
+    /// Measure one node's CPU time at rest with 300 pools, and for adding a site among 200 and 2,000. Needs root
+    /// and takes several minutes.
+    Sites {
         /// Write the figures as JSON to this file as well.
         #[arg(long, value_name = "FILE")]
         json: Option<PathBuf>,
@@ -122,6 +130,10 @@ pub(crate) async fn run(bench: Bench) -> Result<()> {
         Bench::Plasmavmc(options) => (plasmavmc::measure(&options).await?, options.json),
         Bench::Idle { options, json } => {
             idle::measure(&options).await?.into_iter().for_each(results::note_figure);
+            (Vec::new(), json)
+        }
+        Bench::Sites { json } => {
+            sites::measure().await?.into_iter().for_each(results::note_figure);
             (Vec::new(), json)
         }
         Bench::Record(options) => return page::record(&options),
