@@ -57,8 +57,10 @@ impl Forwarding {
 pub(super) fn disable() -> io::Result<()> {
     for entry in fs::read_dir(SETTINGS)? {
         let path = entry?.path().join("forwarding");
-        if fs::read_to_string(&path).is_ok_and(|value| value == FOR_NAT) {
-            fs::write(path, OFF)?;
+        let is_ours = || fs::read_to_string(&path).is_ok_and(|value| value == FOR_NAT);
+        if is_ours() {
+            // The write also fails if the interface has just been deleted, as the NAT link is at this time.
+            fs::write(&path, OFF).or_else(|error| if is_ours() { Err(error) } else { Ok(()) })?;
         }
     }
     Ok(())

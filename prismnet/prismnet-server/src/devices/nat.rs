@@ -92,8 +92,8 @@ impl Nat {
         let is_intact = run("nft", &[LIST]).is_ok_and(|listing| listing == self.listing);
         if !is_intact || rules != self.rules {
             run("nft", &[&rules])?;
-            self.listing = run("nft", &[LIST])?;
             self.rules = rules;
+            self.listing = run("nft", &[LIST])?;
             if let Err(error) = forget_untranslated(netlink) {
                 tracing::warn!(%error, "could not remove untranslated connections");
             }
@@ -112,9 +112,11 @@ impl Nat {
         Ok(())
     }
 
-    /// Disables forwarding, and then removes the rules that restrict it.
+    /// Disables forwarding, and then removes the rules that restrict it. After a failure, the next call tries again.
     pub(super) fn remove(&mut self) {
-        if self.last_check.take().is_some() && forwarding::disable().is_ok() {
+        self.last_check = None;
+        if !self.rules.is_empty() && forwarding::disable().is_ok() {
+            self.rules.clear();
             // Ignore errors: leftover rules match no packet.
             drop(run("nft", &["delete table ip prismnet"]));
             drop(iptables("-D", "-i"));
