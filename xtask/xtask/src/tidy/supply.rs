@@ -54,7 +54,8 @@ fn rules() -> Result<Rules> {
 /// Whether an SPDX expression can be satisfied by the allowed licences (SPDX 2.3, annex D).
 fn is_allowed(licence: &str, allowed: &[String]) -> bool {
     Expression::parse_mode(licence, ParseMode::LAX).is_ok_and(|expression| {
-        expression.evaluate(|requirement| allowed.iter().any(|name| *name == requirement.to_string()))
+        // `+` offers the named version or any later one.
+        expression.evaluate(|requirement| allowed.contains(&requirement.to_string().replace('+', "")))
     })
 }
 
@@ -83,6 +84,8 @@ mod tests {
             ("MIT AND GPL-3.0", false),
             ("MIT/Apache-2.0", true),
             ("Apache-2.0 WITH LLVM-exception", true),
+            ("Apache-2.0+", true),
+            ("EPL-1.0+", false),
             ("no licence", false),
         ] {
             assert_eq!(is_allowed(licence, &allowlist), expected, "{licence}");
