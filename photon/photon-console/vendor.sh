@@ -20,6 +20,7 @@ bundle xterm 'export { Terminal } from "@xterm/xterm"; export { FitAddon } from 
 bundle novnc 'export { default } from "@novnc/novnc";'
 bundle uplot 'export { default } from "uplot";'
 bundle aws4fetch 'export { AwsV4Signer } from "aws4fetch";'
+bundle uqr 'export { encode } from "uqr";'
 
 cd node_modules
 cat @xterm/xterm/css/xterm.css uplot/dist/uPlot.min.css | .bin/esbuild --loader=css --minify > "$vendor/vendor.css"
@@ -31,7 +32,7 @@ cat @xterm/xterm/css/xterm.css uplot/dist/uPlot.min.css | .bin/esbuild --loader=
     echo '</svg>'
 } > "$vendor/icons.svg"
 {
-    for package in preact htm @xterm/xterm @xterm/addon-fit uplot aws4fetch lucide-static @novnc/novnc; do
+    for package in preact htm @xterm/xterm @xterm/addon-fit uplot aws4fetch uqr lucide-static @novnc/novnc; do
         printf '\n==> %s %s (unmodified source: the npm package of this name) <==\n' "$package" "$(jq -r .version "$package/package.json")"
         cat "$package"/LICENSE*
     done
