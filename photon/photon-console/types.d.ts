@@ -9,8 +9,11 @@ type Content = import("preact").ComponentChildren;
 type Page = (parameters: Record<string, string>) => Content;
 type Tone = "good" | "warn" | "bad" | "neutral";
 type Choice = string | [value: string, label: string];
-/** `admin`: a token for all projects. `operator`: one from the nodes' `tokens.toml`, or a user with that role. */
-type Audience = "admin" | "operator";
+/**
+ * `admin`: a token for all projects. `operator`: one from the nodes' `tokens.toml`, or a user with that role.
+ * `user`: any user, or an operator.
+ */
+type Audience = "admin" | "operator" | "user";
 
 interface Section {
   title: string;
@@ -56,9 +59,11 @@ interface Action {
   /** The name of the resource that it applies to. */
   subject?: string;
   text?: string;
+  /** Shown between the text and the fields. */
+  details?: Content;
   danger?: boolean;
   /** Default: editors and admins. */
-  role?: "viewer" | Audience;
+  role?: "viewer" | "admin" | "operator";
   /** It can be applied to several rows at once. */
   isBulk?: boolean;
   /** Its subject does not belong to the selected project. */
@@ -68,12 +73,25 @@ interface Action {
   run: (values: Values, task: Task) => Promise<any>;
   /** Keeps the dialog open to show what `run` returned. */
   result?: (returned: any) => Content;
+  /** Offers ways out of an error. They open above the form, which keeps its input. */
+  fixes?: (message: string) => Actions;
+  /** Continues with another form, which gets what `run` returned. */
+  nextStep?: (returned: any) => Action;
   /** Where to go on success. */
   next?: string;
 }
 /** An action that stays in the project in which its button was shown. */
 interface BoundAction extends Action {
   project: string;
+}
+/** The API calls that have the effect of a command which a service suggests. */
+interface Fix extends Pick<Action, "role" | "danger" | "isGlobal" | "run" | "result"> {
+  /** The words after `photon`. An upper-case word is a variable, whose value has the same name in lower case. */
+  pattern: string;
+  label: (values: Values) => string;
+  text?: (values: Values) => string;
+  /** For the variables that a service may leave open, by printing their names. */
+  fields?: Field[];
 }
 type RowAction<Row> = (row: Row) => Action;
 type Actions = (Action | false | "" | undefined)[];

@@ -169,6 +169,7 @@ function Frame() {
   const { section, parameters } = route();
   const id = allowed.includes(section) ? section : allowed[0];
   state.isGlobal = Boolean(SECTIONS[id].isGlobal);
+  state.owner = "";
   document.title = `${SECTIONS[id].title} · ${state.project === ALL_PROJECTS ? "All projects" : state.project} · PhotonCloud`;
   /** @param {string} name */
   const entry = (name) => html`<a href=${href(name)} aria-current=${name === id && "page"} onClick=${() => setMenuOpen(false)}>

@@ -1,16 +1,25 @@
 // The `photon` command that a form shows.
 
-import { requestProject } from "./state.js";
+import { currentProject, showsAllProjects, state } from "./state.js";
 
 /** @type {(word: unknown) => string} */
 export const quote = (word) => (/^[\w@%+=:,./-]+$/.test(`${word}`) ? `${word}` : `'${`${word}`.replaceAll("'", `'\\''`)}'`);
+
+/**
+ * The project is named even if it is `default`, because the user's shell may have selected another.
+ * @type {(verb: string) => string | false}
+ */
+function projectOf(verb) {
+  if (verb.startsWith("dns ")) return state.owner;
+  return /^(vm|image|net|lb|storage) /.test(verb) && !showsAllProjects() && currentProject();
+}
 
 /**
  * Flags that are empty or false are left out, and an array repeats its flag.
  * @type {(verb: string, operands?: unknown[], flags?: Record<string, unknown>) => string}
  */
 export function photon(verb, operands = [], flags = {}) {
-  const project = /^(vm|image|net|lb|storage) /.test(verb) && requestProject() !== "default" && requestProject();
+  const project = projectOf(verb);
   const options = Object.entries(/** @type {Values} */ ({ project, ...flags })).flatMap(([name, value]) => {
     if (value === true) return `--${name}`;
     if (value === undefined || value === false || value === "") return [];

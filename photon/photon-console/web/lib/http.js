@@ -146,8 +146,8 @@ export async function loadSession() {
 export const callLogins = async (method, request) =>
   (await fetchOrThrow(`/login/${method}`, { body: JSON.stringify(request) })).json();
 
-/** @param {Promise<string>} newSession */
-async function adoptSession(newSession) {
+/** @param {string | Promise<string>} newSession */
+export async function adoptSession(newSession) {
   try {
     localStorage.setItem("session", await newSession);
     await loadSession();
@@ -162,9 +162,8 @@ export const logIn = (credential) =>
     fetchOrThrow("/session", { body: JSON.stringify(credential) }).then(async (response) => (await response.json()).id),
   );
 
-/** @type {(method: "LogIn" | "LogInWithOidc", request: object) => Promise<void>} */
-export const logInAsUser = (method, request) =>
-  adoptSession(callLogins(method, { ...request, client: navigator.userAgent }).then(({ token }) => token));
+/** @type {(method: "LogIn" | "LogInWithOidc", request: object) => Promise<Values>} */
+export const createSession = (method, request) => callLogins(method, { ...request, client: navigator.userAgent });
 
 export async function logOut() {
   // The next user may belong to another project.

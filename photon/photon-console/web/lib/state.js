@@ -25,6 +25,8 @@ export const state = {
   projectNames: /** @type {Map<string, string>} */ (new Map()),
   /** Whether the current section shows resources outside the selected project. */
   isGlobal: false,
+  /** In such a section, the project that owns everything on the current page, if one does. */
+  owner: "",
   /** Shown on the login page. */
   notice: "",
   /** @type {BoundAction | undefined} */
@@ -55,7 +57,10 @@ export function hasRole(role = "viewer") {
 }
 
 /** @type {(audience?: Audience) => boolean} */
-export const isAmong = (audience) => !audience || (audience === "admin" ? spansProjects() : Boolean(state.user?.isOperator));
+export function isAmong(audience) {
+  if (audience === "admin") return spansProjects();
+  return !audience || Boolean(state.user?.isOperator || (audience === "user" && state.user?.id));
+}
 
 /** @type {string | undefined} */
 let scope;

@@ -1,13 +1,13 @@
-// The user's own roles, password and sessions.
+// The user's own roles, password, second factor and sessions.
 
 import { cloud } from "../lib/api.js";
 import { photon } from "../lib/command.js";
 import { ApiError } from "../lib/http.js";
 import { live } from "../ui/live.js";
 import { card, facts, mono } from "../ui/widgets.js";
-import { html } from "../vendor/preact.js";
 import { describeRole } from "./users/roles.js";
 import { sessionTable } from "./users/sessions.js";
+import { ownFactorCard } from "./users/totp.js";
 
 /** @type {Action} */
 const changePassword = {
@@ -26,13 +26,14 @@ const changePassword = {
   },
 };
 
-const Account = () =>
-  live(
-    () => cloud.call("UserSessions/GetCurrentUser", {}),
-    ({ id, name, issuer, roles }) => html`
-      ${card(name, facts({ Login: issuer || "password", Roles: roles.map(describeRole).join(", "), ID: mono(id) }), [!issuer && changePassword])}
-      ${sessionTable(id)}`,
-  );
+/** @param {Cloud.User} user */
+function accountDetails(user) {
+  const { id, name, issuer, roles } = user;
+  const summary = facts({ Login: issuer || "password", Roles: roles.map(describeRole).join(", "), ID: mono(id) });
+  return [card(name, summary, [!issuer && changePassword]), !issuer && ownFactorCard(user), sessionTable(id)];
+}
+
+const Account = () => live(() => cloud.call("UserSessions/GetCurrentUser", {}), accountDetails);
 
 /** @type {Section} */
 export const account = { title: "Account", icon: "user", isGlobal: true, tabs: { list: ["Account", Account] } };

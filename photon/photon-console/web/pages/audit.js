@@ -6,7 +6,7 @@ import { replaceParameters, requestProject, route, showsAllProjects, spansProjec
 import { grid } from "../ui/grid.js";
 import { live } from "../ui/live.js";
 import { pager, searchBox } from "../ui/table.js";
-import { amount, badge, buttons, link, mono, saveFile, warningBanners } from "../ui/widgets.js";
+import { amount, badge, buttons, link, saveText, warningBanners } from "../ui/widgets.js";
 import { html, useState } from "../vendor/preact.js";
 
 const PAGE_SIZE = 50;
@@ -19,8 +19,22 @@ const SERVICES = ["plasmavmc", "prismnet", "fiberlb", "lightningstor", "flashdns
 /** @type {(row: Cloud.AuditEntry) => Content} */
 const outcome = ({ outcome: name, code }) => badge(name, TONES[name] ?? "neutral", name === "ok" ? "" : code || "not finished");
 
+/** A `name=value` pair, or any other word. A value with spaces is quoted. */
+const PAIR = /([^\s="]+=)?((?:"(?:[^"\\]|\\.)*"|\S)+)/g;
+const VISIBLE_FIELDS_MAX = 10;
+
+/** @type {(entry: Cloud.AuditEntry) => Content} */
+function fieldsOf({ resource }) {
+  const pairs = [...resource.matchAll(PAIR)].map(([, name, value]) => [
+    html`<code class="pair"><span>${name}</span>${value}</code>`,
+    " ",
+  ]);
+  const folded = pairs.splice(VISIBLE_FIELDS_MAX);
+  return resource && [pairs, folded.length > 0 && html`<details><summary>${folded.length} more</summary>${folded}</details>`];
+}
+
 /** @type {() => Table<{id: string, entry: Cloud.AuditEntry}>} */
-const entriesTable = () => ({
+export const entriesTable = () => ({
   noun: "entries",
   empty: "No change matches the filters.",
   columns: {
@@ -29,7 +43,7 @@ const entriesTable = () => ({
     ...(showsAllProjects() && { Project: ({ entry }) => entry.project_name || entry.project_id }),
     Action: ({ entry }) =>
       html`${entry.action}<small>${[entry.service, entry.api, entry.node].filter(Boolean).join(" · ")}</small>`,
-    Resource: ({ entry }) => mono(entry.resource),
+    Fields: ({ entry }) => fieldsOf(entry),
     Outcome: ({ entry }) => outcome(entry),
   },
 });
@@ -80,9 +94,7 @@ const exportEntries = (filter) => ({
       parts.push(page.csv);
       page_token = page.next_page_token;
     } while (page_token);
-    const url = URL.createObjectURL(new Blob(parts, { type: "text/csv" }));
-    saveFile(url, "audit.csv");
-    URL.revokeObjectURL(url);
+    saveText("audit.csv", parts.join(""), "text/csv");
   },
 });
 

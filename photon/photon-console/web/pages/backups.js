@@ -6,8 +6,9 @@ import { bytes, date, words } from "../lib/format.js";
 import { deletion } from "../ui/dialog.js";
 import { live } from "../ui/live.js";
 import { table } from "../ui/table.js";
-import { amount, badge, card, copyable, mono, time } from "../ui/widgets.js";
+import { amount, badge, card, copyable, time } from "../ui/widgets.js";
 import { html } from "../vendor/preact.js";
+import { InstanceTargets, repositoriesAmong, targetTable } from "./backups/targets.js";
 
 const SECONDS = { d: 86_400, h: 3600, m: 60, s: 1 };
 const KIB = 1024;
@@ -27,9 +28,9 @@ const intervalText = (seconds) => Object.values(splitInterval(seconds)).join(" "
 
 /**
  * Without a schedule, the form adds one.
- * @type {(targets: string[], schedule?: Cloud.BackupSchedule) => Action}
+ * @type {(targets: Field["options"], schedule?: Cloud.BackupSchedule) => Action}
  */
-function scheduleForm(targets, schedule) {
+export function scheduleForm(targets, schedule) {
   const { every, unit } = splitInterval(Number(schedule?.every_s ?? SECONDS.d));
   const retention = schedule?.retention ?? { last: 7, daily: 0, weekly: 0, monthly: 0 };
   /** @param {Values} input */
@@ -136,8 +137,8 @@ function scheduleForm(targets, schedule) {
   };
 }
 
-/** @type {(schedule: Cloud.BackupSchedule) => Action} */
-const togglePause = ({ name, paused }) => ({
+/** @type {(schedule: {name: string, paused: boolean}) => Action} */
+export const togglePause = ({ name, paused }) => ({
   label: paused ? "Resume" : "Pause",
   subject: name,
   role: "operator",
@@ -178,8 +179,7 @@ const contents = ({ only, exclude }) => [only.join(", ") || "everything", exclud
 
 /** @param {Cloud.BackupStatus} status */
 function scheduleTable({ schedules, targets, running_node, running_schedule }) {
-  // The other targets hold metadata archives, whose schedules only their own node can set.
-  const repositories = targets.filter((target) => target.repository_id).map(({ name }) => name);
+  const repositories = repositoriesAmong(targets);
   return table(schedules, {
     noun: "schedules",
     heading: "Schedules",
@@ -209,27 +209,6 @@ function scheduleTable({ schedules, targets, running_node, running_schedule }) {
   });
 }
 
-/** @param {Cloud.BackupTarget[]} targets */
-const targetTable = (targets) =>
-  table(targets, {
-    noun: "targets",
-    heading: "Targets",
-    empty: "A target is a directory or an S3 bucket outside this cloud.",
-    columns: {
-      Name: (row) => row.name,
-      Format: (row) => (row.repository_id ? "repository" : "metadata archives"),
-      Location: (row) => mono(row.location),
-      Endpoint: (row) => mono(row.endpoint),
-    },
-    rowActions: ({ name }) => [
-      deletion(name, photon("backup target remove", [name]), () => cloud.call("Backups/DeleteBackupTarget", { name }), {
-        label: "Remove",
-        role: "operator",
-        text: "Its backups are kept.",
-      }),
-    ],
-  });
-
 const CloudBackups = () =>
   live(
     () => cloud.call("Backups/GetBackupStatus", {}),
@@ -237,8 +216,7 @@ const CloudBackups = () =>
       scheduleTable(status),
       targetTable(status.targets),
       card("On a voter", [
-        html`<p>These commands read or write the target itself, which the console cannot do.</p>`,
-        copyable("Add a target", "photon backup target add NAME LOCATION --passphrase-file FILE"),
+        html`<p>These commands read the backups themselves, which the console cannot do.</p>`,
         copyable("List the backups", "photon backup list"),
         copyable("Restore one instance", "photon restore TARGET --instance NAME --project PROJECT"),
       ]),
@@ -251,5 +229,5 @@ export const cloudBackups = {
   icon: "archive",
   audience: "operator",
   isGlobal: true,
-  tabs: { schedules: ["Schedules", CloudBackups] },
+  tabs: { schedules: ["Schedules", CloudBackups], instances: ["Instance targets", InstanceTargets] },
 };

@@ -3,20 +3,21 @@
 import { lb, nameOf } from "../lib/api.js";
 import { photon } from "../lib/command.js";
 import { toEnum } from "../lib/format.js";
-import { spansProjects } from "../lib/state.js";
 import { deletion } from "../ui/dialog.js";
 import { editForm, enabled, naming } from "../ui/edit.js";
 import { NAME } from "../ui/fields.js";
 import { live } from "../ui/live.js";
 import { table } from "../ui/table.js";
-import { heading, link, mono, tabs } from "../ui/widgets.js";
+import { badge, heading, link, mono, tabs, warningBanners } from "../ui/widgets.js";
 import { html } from "../vendor/preact.js";
 import { acmeCard } from "./balancers/acme.js";
 import { Certificates } from "./balancers/certificates.js";
+import { BalancerHealth, balancerHealth } from "./balancers/health.js";
 import { LISTENER_FIELDS, listenerPort, Listeners, listenerSpec } from "./balancers/listeners.js";
 import { createPool, MEMBER_FIELDS, memberOperand, memberSpec, Pool } from "./balancers/pools.js";
 import { sharingFlags } from "./balancers/sharing.js";
 import { accessLog, trafficCharts } from "./balancers/traffic.js";
+import { missingZoneFixes } from "./dns.js";
 
 /** @type {Action} */
 const createBalancer = {
@@ -25,10 +26,11 @@ const createBalancer = {
     NAME,
     ...LISTENER_FIELDS,
     ...MEMBER_FIELDS,
-    { name: "dns_name", label: "DNS name", hint: "A name in one of your zones.", when: spansProjects },
+    { name: "dns_name", label: "DNS name", hint: "A name in one of your zones." },
     { name: "address_pool", label: "Virtual IP from address pool", hint: "Default: the addresses of all nodes.", advanced: true },
     { name: "url_path", label: "HTTP health check path", hint: "Default: a connection check.", advanced: true },
   ],
+  fixes: missingZoneFixes,
   command: (input) =>
     photon("lb create", [input.name], {
       listen: `${input.port}/${input.protocol}`,
@@ -68,7 +70,7 @@ const editBalancer = (balancer) =>
       ],
       send: (spec) => lb.call("LoadBalancers/UpdateLoadBalancer", { load_balancer: balancer.id, spec }),
     },
-    { label: "Edit load balancer" },
+    { label: "Edit load balancer", fixes: missingZoneFixes },
   );
 
 /** @type {RowAction<Lb.LoadBalancer>} */
@@ -90,6 +92,7 @@ const Balancers = () =>
         actions: [createBalancer],
         columns: {
           Name: (row) => link(nameOf(row), "balancers/balancer", { id: row.id }),
+          Health: (row) => html`<${BalancerHealth} balancer=${row} />`,
           Address: (row) => mono(row.vip_address) || "all nodes",
           Ports: (row) =>
             listeners
@@ -106,20 +109,25 @@ const Balancers = () =>
 const Balancer = ({ id }) =>
   live(
     () => lb.call("LoadBalancers/GetLoadBalancerStatus", { load_balancer: id }),
-    ({ load_balancer, listeners, pools }) =>
-      load_balancer && [
-        heading(
-          nameOf(load_balancer),
-          [editBalancer(load_balancer), createPool(load_balancer), deleteBalancer(load_balancer)],
-          mono(load_balancer.dns_name || load_balancer.vip_address),
-        ),
-        tabs({
-          Members: () => [trafficCharts(id), pools.map((status) => html`<${Pool} key=${status.pool?.id} ...${status} />`)],
-          Listeners: () =>
-            html`<${Listeners} balancer=${load_balancer} statuses=${listeners} pools=${pools.flatMap(({ pool }) => pool ?? [])} />`,
-          "Access log": () => accessLog(id),
-        }),
-      ],
+    (status) => {
+      const { load_balancer, listeners, pools, problems } = status;
+      return (
+        load_balancer && [
+          heading(
+            nameOf(load_balancer),
+            [editBalancer(load_balancer), createPool(load_balancer), deleteBalancer(load_balancer)],
+            [badge(...balancerHealth(status)), mono(load_balancer.dns_name || load_balancer.vip_address)],
+          ),
+          warningBanners(problems),
+          tabs({
+            Members: () => [pools.map((entry) => html`<${Pool} key=${entry.pool?.id} ...${entry} />`), trafficCharts(id)],
+            Listeners: () =>
+              html`<${Listeners} balancer=${load_balancer} statuses=${listeners} pools=${pools.flatMap(({ pool }) => pool ?? [])} />`,
+            "Access log": () => accessLog(id, listeners),
+          }),
+        ]
+      );
+    },
   );
 
 /** @type {Section} */

@@ -3,12 +3,12 @@
 import { base64, dns } from "../lib/api.js";
 import { photon } from "../lib/command.js";
 import { count, words } from "../lib/format.js";
-import { spansProjects } from "../lib/state.js";
+import { spansProjects, state } from "../lib/state.js";
 import { deletion } from "../ui/dialog.js";
 import { NAME } from "../ui/fields.js";
 import { live } from "../ui/live.js";
 import { liveTable } from "../ui/table.js";
-import { amount, heading, link, saveFile, tabs, time, warningBanners } from "../ui/widgets.js";
+import { amount, heading, link, saveText, tabs, time, warningBanners } from "../ui/widgets.js";
 import { html } from "../vendor/preact.js";
 import { ChangeLog, recordSets } from "./dns/records.js";
 import { dnssec, secondaries, tsigKeys } from "./dns/settings.js";
@@ -29,12 +29,17 @@ const createZone = {
   label: "Create zone",
   fields: [ZONE, { name: "name_servers", label: "Name servers", hint: "Default: ns1 in the zone." }, OWNER],
   command: ({ name, name_servers, project }) =>
-    photon("dns zone create", [name], { "name-server": words(name_servers), project }),
+    photon("dns zone create", [name], { "name-server": words(name_servers), project: spansProjects() ? project : state.project }),
   run({ name, name_servers, project }) {
     const zone = { name, name_servers: words(name_servers) };
     return project ? dns.call("ProjectZones/CreateProjectZone", { project, zone }) : dns.call("Zones/CreateZone", zone);
   },
 };
+
+/** @type {Action["fixes"]} */
+export const missingZoneFixes = (message) => [
+  message.includes("photon dns zone create") && { ...createZone, isGlobal: spansProjects() },
+];
 
 /** @param {Values} input */
 const isTransfer = ({ source }) => source === "axfr";
@@ -91,17 +96,15 @@ const exportZone = ({ name }) => ({
   async run() {
     let content = "";
     await dns.stream("Zones/ExportZone", { name }, ({ text }) => (content += text));
-    const url = URL.createObjectURL(new Blob([content], { type: "text/dns" }));
-    saveFile(url, `${name}zone`);
-    URL.revokeObjectURL(url);
+    saveText(`${name}zone`, content, "text/dns");
   },
 });
 
 /** @type {RowAction<Dns.Zone>} */
 const deleteZone = ({ name, project_name }) =>
   deletion(
-    project_name ? `${name} in project ${project_name}` : name,
-    photon("dns zone delete", [name]),
+    project_name && !state.owner ? `${name} in project ${project_name}` : name,
+    photon("dns zone delete", [name], { project: project_name }),
     () => dns.call("Zones/DeleteZone", { name }),
     { text: "All its records are deleted. This cannot be undone.", next: "dns" },
   );
@@ -116,8 +119,9 @@ const assignZone = ({ name, project_name }) => ({
   run: ({ project }) => dns.call("ProjectZones/AssignZone", { name, project }),
 });
 
-const Zones = () =>
-  liveTable(() => dns.list("Zones/ListZones", { page_size: 1000 }), {
+function Zones() {
+  state.owner = spansProjects() ? "" : state.project;
+  return liveTable(() => dns.list("Zones/ListZones", { page_size: 1000 }), {
     noun: "zones",
     empty: "Create a zone, or import one from your current provider.",
     actions: [createZone, importZone],
@@ -130,21 +134,25 @@ const Zones = () =>
     },
     rowActions: (row) => [assignZone(row), deleteZone(row)],
   });
+}
 
 /** @type {Page} */
 const Zone = ({ id }) =>
   live(
     () => dns.call("Zones/GetZone", { name: id }),
-    (zone) => [
-      heading(zone.name, [exportZone(zone), deleteZone(zone)]),
-      warningBanners(zone.conditions.flatMap(({ ok, message }) => (ok ? [] : message))),
-      tabs({
-        Records: () => recordSets(zone),
-        History: () => html`<${ChangeLog} zone=${id} />`,
-        DNSSEC: () => dnssec(id),
-        Transfers: () => [secondaries(id), tsigKeys(id)],
-      }),
-    ],
+    (zone) => {
+      state.owner = zone.project_name;
+      return [
+        heading(zone.name, [exportZone(zone), deleteZone(zone)]),
+        warningBanners(zone.conditions.flatMap(({ ok, message }) => (ok ? [] : message))),
+        tabs({
+          Records: () => recordSets(zone),
+          History: () => html`<${ChangeLog} zone=${id} />`,
+          DNSSEC: () => dnssec(id),
+          Transfers: () => [secondaries(id), tsigKeys(id)],
+        }),
+      ];
+    },
   );
 
 /** @type {Section} */

@@ -4,8 +4,9 @@ import { nameLookup, nameOf, net, vm } from "../lib/api.js";
 import { date, fromEnum, MIB } from "../lib/format.js";
 import { live, useLive } from "../ui/live.js";
 import { liveTable } from "../ui/table.js";
-import { badge, card, facts, heading, link, mono, size, tabs } from "../ui/widgets.js";
+import { badge, card, facts, heading, link, mono, size, tabs, warningBanners } from "../ui/widgets.js";
 import { html } from "../vendor/preact.js";
+import { loginCard } from "./instances/access.js";
 import { backups } from "./instances/backups.js";
 import { Images, KeyPairs, PlacementGroups } from "./instances/catalog.js";
 import { Display } from "./instances/display.js";
@@ -20,9 +21,12 @@ import { snapshots, volumes } from "./instances/volumes.js";
 const TONES = { running: "good", off: "neutral", failed: "bad", unknown: "bad" };
 
 /** @param {Vm.Instance} instance */
-function stateBadge({ state, reason, destination }) {
+export function instanceState({ state, reason, destination, backup_schedule }) {
   const word = fromEnum(state, "STATE");
-  return badge(word, TONES[word] ?? "warn", destination ? `moving to ${destination}` : reason);
+  const backupFailure = backup_schedule?.error && `the last backup failed: ${backup_schedule.error}`;
+  const detail = destination ? `moving to ${destination}` : reason || backupFailure;
+  const tone = TONES[word] ?? "warn";
+  return badge(word, tone === "good" && detail ? "warn" : tone, detail);
 }
 
 /** @type {Table<Vm.Instance>["columns"]} */
@@ -38,7 +42,7 @@ const Instances = () =>
     noun: "instances",
     empty: "Launch an instance from a distribution's image, or upload your own on the Images tab.",
     actions: [launch],
-    columns: { Name: (row) => link(nameOf(row), "instances/instance", { id: row.id }), State: stateBadge, ...COLUMNS },
+    columns: { Name: (row) => link(nameOf(row), "instances/instance", { id: row.id }), State: instanceState, ...COLUMNS },
     rowActions: (row) => [togglePower(row), deleteInstance(row)],
   });
 
@@ -97,15 +101,16 @@ const runningActions = (instance) =>
 /** @type {Page} */
 const Instance = ({ id }) =>
   live(
-    () => vm.call("Instances/GetInstance", { instance: id }),
+    () => vm.call("Instances/GetInstance", { instance: id, checks_references: true }),
     (instance) => [
       heading(
         nameOf(instance),
         [togglePower(instance), ...runningActions(instance), deleteInstance(instance)],
-        stateBadge(instance),
+        instanceState(instance),
       ),
+      warningBanners(instance.broken_references),
       tabs({
-        Summary: () => [html`<${Configuration} instance=${instance} />`, volumes(instance)],
+        Summary: () => [html`<${Configuration} instance=${instance} />`, loginCard(instance), volumes(instance)],
         Usage: () => instanceCharts(instance.id),
         Console: () => html`<${Display} instance=${instance} />`,
         Screen: () => html`<${Display} instance=${instance} isScreen />`,

@@ -1,8 +1,9 @@
 // The login page, and both halves of a login through the OIDC provider.
 
-import { asApiError, callLogins, logIn, logInAsUser } from "../lib/http.js";
+import { adoptSession, callLogins, createSession, logIn } from "../lib/http.js";
 import { state, update } from "../lib/state.js";
 import { html, useEffect, useState } from "../vendor/preact.js";
+import { CodeForm, logInWithPassword, showFailure } from "./login/code.js";
 
 export const brand = () => html`<div class="brand"><img src="logo.svg" alt="" />PhotonCloud</div>`;
 
@@ -16,7 +17,7 @@ async function startOidcLogin() {
     sessionStorage.setItem("oidc", JSON.stringify({ ticket, hash: location.hash }));
     location.assign(url);
   } catch (error) {
-    update({ notice: asApiError(error).message });
+    showFailure(error);
   }
 }
 
@@ -29,13 +30,14 @@ export async function finishOidcLogin() {
   history.replaceState(null, "", `/${hash || "#/"}`);
   if (!ticket) state.notice = "This login was not started in this tab. Start it again.";
   else if (error) state.notice = `The provider has refused the login: ${error_description ?? error}`;
-  else await logInAsUser("LogInWithOidc", { ticket, state: loginState, code });
+  else await adoptSession(createSession("LogInWithOidc", { ticket, state: loginState, code }).then(({ token }) => token));
 }
 
 /** @typedef {Event & {target: HTMLFormElement}} SubmitEvent */
 
 export function Login() {
   const [issuer, setIssuer] = useState("");
+  const [challenge, setChallenge] = useState(/** @type {import("./login/code.js").Challenge | undefined} */ (undefined));
   useEffect(() => {
     // Without a voter, only the form for tokens works.
     callLogins("GetLoginMethods", {}).then(
@@ -46,17 +48,15 @@ export function Login() {
   /** @param {SubmitEvent} event */
   function submitPassword(event) {
     event.preventDefault();
-    logInAsUser("LogIn", { user: event.target.user.value, password: event.target.password.value });
+    update({ notice: "" });
+    logInWithPassword(event.target.user.value, event.target.password.value).then(setChallenge, showFailure);
   }
   /** @param {SubmitEvent} event */
   function submitToken(event) {
     event.preventDefault();
     logIn({ token: event.target.token.value });
   }
-  return html`<main class="login"><div class="card stack">
-    ${brand()}
-    <h1>Log in</h1>
-    <div id="notice" role="alert">${state.notice && html`<p class="banner bad">${state.notice}</p>`}</div>
+  const methods = html`
     ${issuer && html`<button class="primary" title=${issuer} onClick=${startOidcLogin}>Log in with single sign-on</button>`}
     <form onSubmit=${submitPassword}>
       <div class="field">
@@ -76,6 +76,11 @@ export function Login() {
         <small id="token-note">Or run <code>photon console</code> for a login link.</small>
       </div>
       <button>Use token</button>
-    </form>
+    </form>`;
+  return html`<main class="login"><div class="card stack">
+    ${brand()}
+    <h1>Log in</h1>
+    <div id="notice" role="alert">${state.notice && html`<p class="banner bad">${state.notice}</p>`}</div>
+    ${challenge ? html`<${CodeForm} challenge=${challenge} cancel=${() => setChallenge(undefined)} />` : methods}
   </div></main>`;
 }

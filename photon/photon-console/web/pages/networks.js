@@ -11,17 +11,9 @@ import { mono } from "../ui/widgets.js";
 import { SecurityGroup, SecurityGroups } from "./networks/groups.js";
 import { Networks, routesSetting, Subnets } from "./networks/networks.js";
 import { Ports } from "./networks/ports.js";
-import { addressesOf, isGuestPort, listAll } from "./networks/resources.js";
+import { addressesOf, externalNetworks, isGuestPort, listAll, SUBNET } from "./networks/resources.js";
 import { Topology } from "./networks/topology.js";
 
-const externalNetworks = net.names("Networks/ListNetworks", (network) => network.external);
-/** @type {Field} */
-const SUBNET = {
-  name: "subnet",
-  label: "Subnet",
-  required: true,
-  options: async () => (await net.list("Subnets/ListSubnets")).map(({ id, cidr }) => [id, cidr]),
-};
 /** @type {Field} */
 const PORT = { name: "port", label: "Port", blank: "None", options: net.names("Ports/ListPorts", isGuestPort) };
 
@@ -127,7 +119,7 @@ const FloatingIps = () =>
           },
           deletion(
             address,
-            photon("net floating-ip release", [address]),
+            photon("net floating-ip delete", [address]),
             () => net.call("FloatingIps/DeleteFloatingIp", { floating_ip: id }),
             { label: "Release" },
           ),

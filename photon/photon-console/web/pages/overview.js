@@ -2,144 +2,18 @@
 
 import { cloud, storage, UNSCOPED, vm } from "../lib/api.js";
 import { photon } from "../lib/command.js";
-import { bytes, count, MIB, percent, sum } from "../lib/format.js";
+import { bytes, count, MIB, sum } from "../lib/format.js";
 import { ALL_PROJECTS } from "../lib/state.js";
-import { chart, LINES_MAX, record } from "../ui/chart.js";
+import { fixButtons } from "../ui/fixes.js";
 import { live } from "../ui/live.js";
 import { table } from "../ui/table.js";
-import { historyCharts, plot } from "../ui/usage.js";
-import { badge, card, heading, link, meter, mono, secrets, time } from "../ui/widgets.js";
+import { badge, card, heading, link, meter, mono, time } from "../ui/widgets.js";
 import { html } from "../vendor/preact.js";
+import { problemFixes } from "./fixes/cloud.js";
 import { nodeCharts } from "./instances/usage.js";
+import { nodeOverview } from "./overview/nodes.js";
+import { ProjectOverview } from "./overview/project.js";
 import { storageStatus } from "./storage/status.js";
-
-const INSPECTED_NODES_MAX = 16;
-const INSPECTION_TIMEOUT_MS = 4000;
-
-/**
- * A node, with its figures if it was inspected.
- * @typedef {Partial<Cloud.Node> & {name: string, report?: Cloud.Inspection, isDown?: boolean, cpu?: number, memory?: number}} NodeRow
- */
-
-/** @type {Map<string, Cloud.Inspection>} */
-const lastReports = new Map();
-/** The nodes that PlasmaVMC listed last. */
-let computeNodes = /** @type {string[]} */ ([]);
-const diagnose = () => cloud.call("Nodes/Diagnose", {});
-
-/** @type {(node: NodeRow) => Promise<NodeRow>} */
-async function inspect(node) {
-  const options = { node: node.address && node.name, signal: AbortSignal.timeout(INSPECTION_TIMEOUT_MS) };
-  const report = await cloud.call("Nodes/InspectNode", {}, options).catch(() => undefined);
-  if (!report) return { ...node, isDown: true };
-  const before = lastReports.get(node.name) ?? report;
-  lastReports.set(node.name, report);
-  /** @param {"cpu_busy_ticks" | "cpu_ticks"} counter */
-  const increase = (counter) => Number(report[counter]) - Number(before[counter]);
-  const cpu = (100 * increase("cpu_busy_ticks")) / increase("cpu_ticks");
-  const memory = 100 * (1 - Number(report.memory_available_bytes) / Number(report.memory_bytes));
-  return { ...node, report, cpu, memory };
-}
-
-async function loadNodes() {
-  const listed = await cloud.list("Nodes/ListNodes");
-  /** @type {NodeRow[]} */
-  const all = listed.length ? listed : [{ name: "this node", voter: true }];
-  const signal = AbortSignal.timeout(INSPECTION_TIMEOUT_MS);
-  const [nodes, hosts] = await Promise.all([
-    Promise.all(all.map((node, index) => (index < INSPECTED_NODES_MAX ? inspect(node) : node))),
-    vm.call("Machines/ListMachines", UNSCOPED, { signal }).catch(() => undefined),
-  ]);
-  computeNodes = hosts?.machines.map(({ name }) => name) ?? computeNodes;
-  // Only compute nodes keep a history. The figures of the others are collected in this tab.
-  const others = nodes.filter((node) => (node.address ? !computeNodes.includes(node.name) : computeNodes.length === 0));
-  /** @param {"cpu" | "memory"} metric */
-  function history(metric) {
-    const samples = others.map((node) => /** @type {const} */ ([node.name, node[metric] ?? NaN]));
-    return record(metric, Object.fromEntries(samples.filter(([, value]) => value >= 0)));
-  }
-  return { nodes, recent: others.length > 0 && { cpu: history("cpu"), memory: history("memory") } };
-}
-
-/** @param {string[]} names */
-function computeNodeCharts(names) {
-  const shown = names.slice(0, LINES_MAX);
-  /** @type {(histories: Vm.UsageHistory[], statistic: "mean" | "peak") => Content} */
-  function show(histories, statistic) {
-    /** @type {(title: string, value: (figures: Vm.UsageFigures) => number | undefined) => Content} */
-    const comparison = (title, value) =>
-      chart(
-        title,
-        plot(
-          histories.map((history, index) => ({ name: shown[index], history, value })),
-          statistic,
-        ),
-        percent,
-        100,
-      );
-    return [
-      comparison("CPU usage", (figures) => figures.cpu_percent),
-      comparison("Memory usage", ({ memory_bytes = NaN, memory_total_bytes = NaN }) => (100 * memory_bytes) / memory_total_bytes),
-    ];
-  }
-  return historyCharts(
-    shown.join(),
-    (range) => Promise.all(shown.map((node) => vm.call("Usage/GetNodeUsage", { ...UNSCOPED, node, range }))),
-    show,
-    names.length > shown.length && `The first ${shown.length} of ${names.length} nodes. Each node has its own page.`,
-  );
-}
-
-/** @type {(label: string, total: Int64, free: Int64) => Content} */
-const usage = (label, total, free) => Number(total) > 0 && meter(label, Number(total) - Number(free), total, bytes);
-
-/** @type {(node: NodeRow, label: string, rpc: "Nodes/SetMaintenance" | "Nodes/DrainNode", text: string) => Action} */
-const switchNode = ({ name }, label, rpc, text) => ({
-  label,
-  subject: name,
-  role: "operator",
-  text,
-  fields: [{ name: "cancel", label: "Return the node to service instead", type: "checkbox" }],
-  command: (input) => photon(`node ${label.toLowerCase()}`, [name], input),
-  run: (input) => cloud.call(rpc, { node: name, ...input }, { signal: null }),
-  result: ({ message }) => mono(message),
-});
-
-/** @type {Action} */
-const addNode = {
-  label: "Add node",
-  role: "operator",
-  fields: [{ name: "voter", label: "Voter", type: "checkbox", hint: "Three voters tolerate one failure." }],
-  command: (input) => photon("token create", [], { join: true, ...input }),
-  run: (input) => cloud.call("Tokens/CreateJoinToken", input),
-  result: ({ token }) => secrets({ "Run on the new node": photon("up", [], { join: token }) }),
-};
-
-/** @param {NodeRow[]} nodes */
-const nodeTable = (nodes) =>
-  table(nodes, {
-    noun: "nodes",
-    heading: "Nodes",
-    actions: [nodes[0].address && addNode],
-    columns: {
-      Name({ name, address }) {
-        const id = address ? computeNodes.find((other) => other === name) : computeNodes[0];
-        return id ? link(name, "overview/node", { id }) : name;
-      },
-      State: (node) => (node.isDown ? badge("no answer", "bad") : node.report && badge("up", "good")),
-      Address: (node) => mono(node.address),
-      Role: (node) => (node.voter ? "voter" : "worker"),
-      Memory: ({ report }) => report && usage("Memory", report.memory_bytes, report.memory_available_bytes),
-      Disk: ({ report }) => report && usage("Disk", report.disk_bytes, report.disk_free_bytes),
-    },
-    rowActions: (node) =>
-      node.address
-        ? [
-            switchNode(node, "Maintenance", "Nodes/SetMaintenance", "Prepares the node for a reboot."),
-            switchNode(node, "Drain", "Nodes/DrainNode", "Moves its instances and data to the other nodes."),
-          ]
-        : [],
-  });
 
 /** @param {Vm.Machine[]} hosts */
 function computeCapacity(hosts) {
@@ -182,7 +56,7 @@ const problemTable = (problems) =>
       Where: ({ subject }) => subject,
       Since: ({ since_unix_ms }) => time(since_unix_ms),
       Problem: ({ message }) => message,
-      Fix: ({ fix }) => mono(fix),
+      Fix: (problem) => [fixButtons(problemFixes(problem)), mono(problem.fix)],
     },
   });
 
@@ -193,13 +67,7 @@ const Summary = () => html`
   </div>
   ${live(() => cloud.list("Problems/ListProblems"), problemTable)}
   ${storageStatus()}
-  ${live(
-    loadNodes,
-    ({ nodes, recent }) => html`
-    ${computeNodes.length > 0 && computeNodeCharts(computeNodes)}
-    ${recent && html`<div class="columns">${chart("Recent CPU usage", recent.cpu, percent, 100)}${chart("Recent memory usage", recent.memory, percent, 100)}</div>`}
-    ${nodeTable(nodes)}`,
-  )}`;
+  ${nodeOverview()}`;
 
 /** @param {Cloud.MetadataBackend} backend */
 function migration({ service, migration_phase: phase, is_paused, source_records, target_records }) {
@@ -212,6 +80,15 @@ function migration({ service, migration_phase: phase, is_paused, source_records,
   );
 }
 
+const diagnose = () => cloud.call("Nodes/Diagnose", {});
+
+/** @param {Cloud.Process} process */
+function processHealth({ health, reason }) {
+  const isRoutine = !reason || /^gossip: (\d+) of \1 other nodes are alive$/.test(reason);
+  if (health === "ready") return isRoutine ? badge(health, "good", reason) : badge("degraded", "warn", reason);
+  return badge(health.replace("_", " "), health === "draining" ? "warn" : "bad", reason);
+}
+
 const Services = () =>
   live(diagnose, ({ processes, backends }) => [
     table(processes, {
@@ -221,7 +98,7 @@ const Services = () =>
       columns: {
         Process: ({ name }) => name,
         Node: ({ node }) => node,
-        Health: ({ health, reason }) => badge(health.replace("_", " "), health === "ready" ? "good" : "bad", reason),
+        Health: processHealth,
         Role: ({ role }) => role,
         Endpoint: ({ endpoint }) => mono(endpoint),
         Version: ({ version }) => version,
@@ -238,8 +115,11 @@ const Services = () =>
 export const overview = {
   title: "Overview",
   icon: "layout-dashboard",
-  audience: "admin",
   isGlobal: true,
-  tabs: { summary: ["Summary", Summary], services: ["Services", Services] },
+  tabs: {
+    summary: ["Summary", Summary, "admin"],
+    services: ["Services", Services, "admin"],
+    project: ["Project", ProjectOverview],
+  },
   details: { node: ({ id }) => [heading(id), nodeCharts(id)] },
 };

@@ -1,14 +1,14 @@
-// Projects, tokens and quotas.
+// Projects and their members.
 
-import { cloud, nameLookup, nameOf } from "../lib/api.js";
-import { photon, unit } from "../lib/command.js";
-import { requestProject, selectProject, state } from "../lib/state.js";
+import { cloud, nameOf } from "../lib/api.js";
+import { photon } from "../lib/command.js";
+import { requestProject, selectProject, showsAllProjects, state } from "../lib/state.js";
 import { deletion } from "../ui/dialog.js";
 import { NAME } from "../ui/fields.js";
-import { live } from "../ui/live.js";
-import { liveTable, table } from "../ui/table.js";
-import { badge, mono, secrets, time } from "../ui/widgets.js";
+import { liveTable } from "../ui/table.js";
+import { badge, mono, projectPrompt } from "../ui/widgets.js";
 import { Quotas } from "./projects/quotas.js";
+import { Tokens } from "./projects/tokens.js";
 
 /** @type {Action} */
 const createProject = {
@@ -49,67 +49,30 @@ const Projects = () =>
     rowActions: (row) => (row.name === "default" ? [] : projectActions(row)),
   });
 
-/** @type {() => Action} */
-const createToken = () => ({
-  label: "Create token",
-  fields: [
-    NAME,
-    { name: "role", label: "Role", options: ["viewer", "editor", "admin"] },
-    {
-      name: "project",
-      label: "Project",
-      value: requestProject(),
-      required: true,
-      options: cloud.names("Projects/ListProjects"),
-      when: ({ role }) => role !== "admin",
+function Members() {
+  if (showsAllProjects()) return projectPrompt();
+  return liveTable(() => cloud.list("Members/ListMembers", { project: requestProject() }), {
+    noun: "members",
+    heading: `Members of project ${state.project}`,
+    key: ({ user, role }) => `${user} ${role?.group}`,
+    empty: "An operator grants roles on the Users page.",
+    columns: {
+      User: ({ user, is_disabled }) => [user, " ", is_disabled && badge("disabled", "bad")],
+      Role: ({ role }) => role?.role,
+      "From group": ({ role }) => role?.group,
     },
-    { name: "days", label: "Expires in days", type: "number", hint: "Default: never.", errors: /^lifetime_s/ },
-  ],
-  command: ({ name, days, ...flags }) => photon("token create", [name], { ...flags, "expires-in": unit(days, "d") }),
-  run: ({ name, role, project, days }) =>
-    days === undefined
-      ? cloud.call("Tokens/CreateToken", { name, role, project })
-      : cloud.call("TokenLifetimes/CreateExpiringToken", { name, role, project, lifetime_s: days * 86_400 }),
-  result: ({ token }) => secrets({ Token: token }),
-});
-
-/** @param {Cloud.TokenDetails} token */
-function expiry({ expires_unix_ms }) {
-  if (!Number(expires_unix_ms)) return "never";
-  return Number(expires_unix_ms) <= Date.now() ? badge("expired", "bad") : time(expires_unix_ms);
+  });
 }
-
-const Tokens = () =>
-  live(
-    () => Promise.all([cloud.list("TokenLifetimes/ListTokenDetails"), cloud.list("Projects/ListProjects").then(nameLookup)]),
-    ([rows, projectName]) =>
-      table(rows, {
-        noun: "tokens",
-        empty: "Create a token for each program. People log in as users.",
-        actions: [createToken()],
-        columns: {
-          Name: nameOf,
-          Role: (row) => row.role,
-          Project: (row) => projectName(row.project_id) || "all",
-          Created: (row) => time(row.created_unix_ms),
-          Expires: expiry,
-          "Last used": (row) => time(row.last_used_unix_ms),
-        },
-        rowActions: ({ name, project_id }) => [
-          deletion(
-            project_id ? `${name} in project ${projectName(project_id)}` : name,
-            photon("token revoke", [name]),
-            () => cloud.call("Tokens/RevokeToken", { name }),
-            { label: "Revoke", text: "Its sessions end within seconds. Access keys created with it remain valid." },
-          ),
-        ],
-      }),
-  );
 
 /** @type {Section} */
 export const projects = {
   title: "Projects",
   icon: "users",
   isGlobal: true,
-  tabs: { list: ["Projects", Projects, "operator"], tokens: ["Tokens", Tokens, "operator"], quotas: ["Quotas", Quotas] },
+  tabs: {
+    list: ["Projects", Projects, "operator"],
+    tokens: ["Tokens", Tokens, "user"],
+    members: ["Members", Members, "user"],
+    quotas: ["Quotas", Quotas],
+  },
 };

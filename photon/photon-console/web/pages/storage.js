@@ -1,6 +1,6 @@
 // Buckets, access keys, webhooks and disks.
 
-import { nameOf, storage } from "../lib/api.js";
+import { nameOf, storage, UNSCOPED } from "../lib/api.js";
 import { photon, unit } from "../lib/command.js";
 import { bytes, count, fromEnum } from "../lib/format.js";
 import { ApiError } from "../lib/http.js";
@@ -16,6 +16,7 @@ import { ObjectBrowser } from "./storage/objects.js";
 import { bucketSettings, replicationState } from "./storage/settings.js";
 import { storageStatus } from "./storage/status.js";
 import { bucketEvents, Webhooks } from "./storage/webhooks.js";
+import { handOver, ownerOf } from "./users/credentials.js";
 
 /**
  * These lists have no project filter, so operators get all projects' rows.
@@ -37,7 +38,7 @@ async function listKeys() {
 }
 
 /** @type {Action} */
-const createBucket = {
+export const createBucket = {
   label: "Create bucket",
   fields: [{ ...NAME, hint: "3 to 63 lower-case letters, digits, dots and hyphens." }],
   command: ({ name }) => photon("storage bucket create", [name]),
@@ -166,14 +167,33 @@ const AccessKeys = () =>
       Comment: ({ comment }) => mono(comment),
       Rights: (row) => (row.is_read_only ? "read" : `read, ${row.scope?.is_append_only ? "append" : "write"}`),
       Scope: ({ scope }) => (scope?.bucket ? mono(`${scope.bucket}/${scope.prefix}`) : "all buckets"),
+      Owner: ownerOf,
       Expires: ({ scope }) => time(scope?.expires_unix_ms) || "never",
     },
-    rowActions: ({ id }) => [
+    rowActions: ({ id, owner }) => [
+      handOver(id, owner),
       deletion(id, photon("storage key delete", [id]), () => storage.call("AccessKeys/DeleteAccessKey", { id }), {
         text: "Applications and presigned URLs that use it stop working.",
       }),
     ],
   });
+
+/** @type {(id: string) => Action} */
+export const removeDisk = (id) =>
+  deletion(id, photon("storage disk remove", [id], UNSCOPED), () => storage.call("Disks/RemoveDisk", { id }), {
+    label: "Remove",
+    isGlobal: true,
+    isBulk: false,
+    text: "Only for a disk that is empty or gone for good.",
+  });
+
+/** @param {Store.Disk} disk */
+function diskHealth({ state, failure, warnings }) {
+  const word = fromEnum(state, "DISK_STATE");
+  const detail = [failure, ...warnings].filter(Boolean).join("; ");
+  if (failure || word === "failed") return badge(word === "used" ? "not writable" : word, "bad", detail);
+  return badge(word, word === "used" && !detail ? "good" : "warn", detail);
+}
 
 /** @type {(disk: Store.Disk) => Actions} */
 function diskActions({ id, state: diskState }) {
@@ -184,15 +204,11 @@ function diskActions({ id, state: diskState }) {
       subject: id,
       isGlobal: true,
       fields: cancel ? [] : [{ name: "reduces", label: "Accept fewer copies if too few disks remain", type: "checkbox" }],
-      command: ({ reduces }) => photon("storage disk drain", [id], { cancel, "no-wait": !cancel, "reduce-redundancy": reduces }),
+      command: ({ reduces }) =>
+        photon("storage disk drain", [id], { ...UNSCOPED, cancel, "no-wait": !cancel, "reduce-redundancy": reduces }),
       run: ({ reduces }) => storage.call("Disks/DrainDisk", { id, is_cancelled: cancel, reduces_redundancy: reduces }),
     },
-    deletion(id, photon("storage disk remove", [id]), () => storage.call("Disks/RemoveDisk", { id }), {
-      label: "Remove",
-      isGlobal: true,
-      isBulk: false,
-      text: "Only for a disk that is empty or gone for good.",
-    }),
+    removeDisk(id),
   ];
 }
 
@@ -203,12 +219,7 @@ const diskTable = () =>
     columns: {
       Disk: ({ id }) => mono(id),
       Address: ({ address }) => address,
-      State: (disk) =>
-        badge(
-          fromEnum(disk.state, "DISK_STATE"),
-          disk.state === "DISK_STATE_USED" ? "good" : "warn",
-          [disk.failure, ...disk.warnings].filter(Boolean).join("; "),
-        ),
+      State: diskHealth,
       Usage: (disk) =>
         disk.used_bytes && meter("Usage", disk.used_bytes, Number(disk.used_bytes) + Number(disk.free_bytes), bytes),
       "Slots in sync": (disk) => `${count(disk.slots - disk.filling_slots)} of ${count(disk.slots)}`,

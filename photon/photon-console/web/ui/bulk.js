@@ -2,6 +2,7 @@
 
 import { asApiError } from "../lib/http.js";
 import { inProject } from "../lib/state.js";
+import { html } from "../vendor/preact.js";
 
 const CONCURRENCY = 4;
 const LISTED_MAX = 20;
@@ -60,6 +61,7 @@ function combine(actions, noun) {
     text: [`${summarize(actions.map(describe), ", ")}.`, ...texts].join(" "),
     command: (input) => actions.map((action) => inProject(action.project, () => action.command(input))).join("\n"),
     run: (input, task) => runAll(actions, describe, input, task),
+    details: actions.map((action) => action.details && [html`<h3>${describe(action)}</h3>`, action.details]),
     result: undefined,
   };
 }

@@ -5,7 +5,7 @@ import { href, inProject, route, state, update } from "../lib/state.js";
 import { html, useLayoutEffect, useRef, useState } from "../vendor/preact.js";
 import { blamedField, firstInvalid, FormField, readValues } from "./fields.js";
 import { progress, runTask } from "./tasks.js";
-import { copyable } from "./widgets.js";
+import { copyable, permitted } from "./widgets.js";
 
 /** @typedef {Event & {currentTarget: HTMLFormElement}} FormEvent */
 
@@ -15,8 +15,11 @@ function titleOf({ label, subject, project, isGlobal }) {
   return isGlobal ? title : `${title} in project ${project}`;
 }
 
-/** @type {(props: {action: BoundAction}) => Content} */
-export function Dialog({ action }) {
+/**
+ * Only the dialog of a fix, which is open above another, has `onClose`.
+ * @type {(props: {action: BoundAction, onClose?: () => void}) => Content}
+ */
+export function Dialog({ action, onClose }) {
   const { fields = [], label, project } = action;
   const title = titleOf(action);
   const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
@@ -24,6 +27,9 @@ export function Dialog({ action }) {
   const [{ task, error, result }, setStatus] = useState(
     /** @type {{task?: Task, error?: import("../lib/http.js").ApiError, result?: Content}} */ ({}),
   );
+  const [fix, setFix] = useState(/** @type {BoundAction | undefined} */ (undefined));
+  const idPrefix = onClose ? "fix" : "field";
+  const dismiss = onClose ?? (() => state.action === action && update({ action: undefined }));
   const close = () => dialog.current?.close();
   useLayoutEffect(() => dialog.current?.showModal(), []);
 
@@ -39,7 +45,8 @@ export function Dialog({ action }) {
         setStatus({ task: started });
         return inProject(project, () => action.run(input, started));
       });
-      const content = action.result?.(returned);
+      if (action.nextStep) return update({ action: { project, isGlobal: action.isGlobal, ...action.nextStep(returned) } });
+      const content = inProject(project, () => action.result?.(returned));
       if (content) return setStatus({ result: content });
       if (action.next && location.hash === origin && route().parameters.id) location.hash = href(action.next);
       close();
@@ -54,25 +61,29 @@ export function Dialog({ action }) {
   const command = inProject(project, () => action.command({ ...placeholders(shown), ...values }));
   /** @param {boolean} advanced */
   const group = (advanced) => html`<div class="fields">
-    ${shown.map((field) => Boolean(field.advanced) === advanced && html`<${FormField} key=${field.name} field=${field} project=${project} error=${error} />`)}
+    ${shown.map((field) => Boolean(field.advanced) === advanced && html`<${FormField} key=${field.name} field=${field} project=${project} idPrefix=${idPrefix} error=${error} />`)}
   </div>`;
+  const fixes = inProject(project, () => permitted((error && action.fixes?.(error.message)) || []));
   const form = html`<form noValidate onSubmit=${submit}
     onInput=${(/** @type {FormEvent} */ event) => setValues(readValues(event.currentTarget, fields))}>
     ${action.text && html`<p>${action.text}</p>`}
+    ${action.details}
     ${group(false)}
     ${shown.some((field) => field.advanced) && html`<details><summary>More options</summary>${group(true)}</details>`}
     ${copyable("Equivalent command", command)}
     <footer>
       ${error && !error.field && html`<p class="banner bad" role="alert">${error.message}</p>`}
       ${task && progress(task)}
+      ${fixes.map((offered) => html`<button type="button" onClick=${() => setFix(offered)}>${offered.label}</button>`)}
       <button type="button" autofocus=${!fields.length} onClick=${close}>${task ? "Run in background" : "Cancel"}</button>
       <button type="submit" class="primary ${action.danger && "danger"}" aria-disabled=${Boolean(task)}>${label}</button>
     </footer>
   </form>`;
-  return html`<dialog ref=${dialog} aria-labelledby="dialog-title" onClose=${() => state.action === action && update({ action: undefined })}>
-    <h2 id="dialog-title">${title}</h2>
+  return html`<dialog ref=${dialog} aria-labelledby="${idPrefix}-dialog-title" onClose=${dismiss}>
+    <h2 id="${idPrefix}-dialog-title">${title}</h2>
     ${result ? html`<div class="stack" role="status">${result}<footer><button onClick=${close}>Close</button></footer></div>` : form}
-  </dialog>`;
+  </dialog>
+  ${fix && html`<${Dialog} action=${fix} onClose=${() => setFix(undefined)} />`}`;
 }
 
 /**

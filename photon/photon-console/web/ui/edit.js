@@ -42,15 +42,18 @@ const changedSettings = (settings, input) =>
     return value === (setting.value ?? empty) ? [] : [[setting, value]];
   });
 
+/** @type {(setting: Setting, value: unknown) => [string, unknown]} */
+function flagOf({ name, flag, toFlag }, value) {
+  // A request has the unit in the field's name, and a command has it in the value.
+  const suffix = name.endsWith("_ms") ? "ms" : "";
+  const option = flag ?? name.replace(/_ms$/, "").replaceAll("_", "-");
+  // In an array, an empty string and `false` are shown too.
+  return [option, toFlag ? toFlag(value) : [`${value}${suffix}`]];
+}
+
 /** @type {(settings: Setting[], input: Values) => Values} */
 export const changedFlags = (settings, input) =>
-  Object.fromEntries(
-    changedSettings(settings, input).map(([{ name, flag, toFlag }, value]) => [
-      flag ?? name.replaceAll("_", "-"),
-      // In an array, an empty string and `false` are shown too.
-      toFlag ? toFlag(value) : [`${value}`],
-    ]),
-  );
+  Object.fromEntries(changedSettings(settings, input).map(([setting, value]) => flagOf(setting, value)));
 
 /** @type {(settings: Setting[], input: Values) => Values} */
 export const changedFields = (settings, input) =>

@@ -7,8 +7,8 @@ import { html, useEffect, useLayoutEffect, useRef, useState } from "../vendor/pr
 /** @type {Field} */
 export const NAME = { name: "name", label: "Name", required: true };
 
-/** @type {(props: {field: Field, project: string, error?: ApiError}) => Content} */
-export function FormField({ field, project, error }) {
+/** @type {(props: {field: Field, project: string, idPrefix: string, error?: ApiError}) => Content} */
+export function FormField({ field, project, idPrefix, error }) {
   const { name, label, type, required, options, blank } = field;
   const [choices, setChoices] = useState(Array.isArray(options) ? options : undefined);
   const [loadError, setLoadError] = useState("");
@@ -28,8 +28,8 @@ export function FormField({ field, project, error }) {
     ref.current?.focus();
   }, [error]);
 
-  const id = `field-${name}`;
-  const common = { id, ref, required, "aria-invalid": Boolean(message), "aria-describedby": `${id}-note` };
+  const id = `${idPrefix}-${name}`;
+  const common = { id, ref, required, "data-field": name, "aria-invalid": Boolean(message), "aria-describedby": `${id}-note` };
   let control;
   if (options) {
     const pairs = (choices ?? []).map((choice) => (Array.isArray(choice) ? choice : [choice, choice]));
@@ -54,7 +54,7 @@ export function FormField({ field, project, error }) {
 }
 
 /** @type {(form: HTMLFormElement, field: Field) => HTMLInputElement | null} */
-const controlOf = (form, field) => form.querySelector(`#field-${field.name}`);
+const controlOf = (form, field) => form.querySelector(`[data-field="${field.name}"]`);
 
 /**
  * Empty and hidden fields are undefined, so that requests omit them.

@@ -1,7 +1,7 @@
 // Small pieces of markup.
 
 import { bytes, count, date } from "../lib/format.js";
-import { currentProject, hasRole, href, route, showsAllProjects, state, update } from "../lib/state.js";
+import { ALL_PROJECTS, currentProject, hasRole, href, route, state, update } from "../lib/state.js";
 import { html, useState } from "../vendor/preact.js";
 
 /** @type {(name: string) => Content} */
@@ -9,7 +9,17 @@ export const icon = (name) => html`<svg class="icon" aria-hidden="true"><use hre
 
 /** @type {(text: string, tone: Tone, detail?: string) => Content} */
 export const badge = (text, tone, detail) =>
-  html`<span class="badge ${tone}">${text}</span>${detail && html`<small>${detail}</small>`}`;
+  html`<span class="badge ${tone}" data-tone=${tone}>${text}</span>${detail && html`<small>${detail}</small>`}`;
+
+/**
+ * The worst tone among the badges in rendered content.
+ * @type {(content: any) => Tone | undefined}
+ */
+export function toneOf(content) {
+  if (!Array.isArray(content)) return content?.props && (content.props["data-tone"] ?? toneOf(content.props.children));
+  const tones = content.map(toneOf);
+  return /** @type {const} */ (["bad", "warn", "good", "neutral"]).find((tone) => tones.includes(tone));
+}
 
 /** @type {(text: Content, path: string, parameters?: Record<string, string>) => Content} */
 export const link = (text, path, parameters) => html`<a href=${href(path, parameters)}>${text}</a>`;
@@ -63,8 +73,8 @@ export const meter = (
 export const permitted = (actions) =>
   actions.flatMap((action) => {
     if (!action || !hasRole(action.role ?? "editor")) return [];
-    const bound = { project: currentProject(), isGlobal: state.isGlobal, ...action };
-    return bound.isGlobal || !showsAllProjects() ? bound : [];
+    const bound = { project: state.owner || currentProject(), isGlobal: state.isGlobal && !state.owner, ...action };
+    return bound.isGlobal || bound.project !== ALL_PROJECTS ? bound : [];
   });
 
 /** @type {(action: BoundAction, isPrimary?: boolean, text?: string) => Content} */
@@ -120,6 +130,17 @@ export const secrets = (entries) => html`<p>Copy this now. It is not shown again
 
 /** @type {(url: string, name?: string) => void} */
 export const saveFile = (url, name = "") => Object.assign(document.createElement("a"), { href: url, download: name }).click();
+
+/** @type {(name: string, text: string, type?: string) => void} */
+export function saveText(name, text, type = "application/octet-stream") {
+  const url = URL.createObjectURL(new Blob([text], { type }));
+  saveFile(url, name);
+  URL.revokeObjectURL(url);
+}
+
+/** @type {(file: {name: string, text: string}) => Content} */
+export const saveButton = ({ name, text }) =>
+  html`<p><button type="button" onClick=${() => saveText(name, text)}>Save ${name}</button></p>`;
 
 /** @param {string[]} texts */
 export const warningBanners = (texts = []) => texts.map((text) => html`<p class="banner warn">${text}</p>`);

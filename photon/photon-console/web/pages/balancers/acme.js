@@ -5,8 +5,8 @@ import { photon } from "../../lib/command.js";
 import { live } from "../../ui/live.js";
 import { card, facts, mono } from "../../ui/widgets.js";
 
-/** @type {RowAction<Lb.AcmeCa>} */
-const enable = (ca) => ({
+/** @type {RowAction<Partial<Lb.AcmeCa>>} */
+export const enableAcme = (ca) => ({
   label: ca.enabled ? "Change CA" : "Enable ACME",
   role: "admin",
   isGlobal: true,
@@ -46,6 +46,6 @@ export const acmeCard = () =>
       card(
         "Automatic certificates",
         facts({ ACME: ca.enabled ? "enabled" : "disabled", Directory: mono(ca.directory), Contact: ca.contact }),
-        [enable(ca), ca.enabled && !ca.from_config_file && DISABLE],
+        [enableAcme(ca), ca.enabled && !ca.from_config_file && DISABLE],
       ),
   );

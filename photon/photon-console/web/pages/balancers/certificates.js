@@ -7,6 +7,7 @@ import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
 import { liveTable } from "../../ui/table.js";
 import { badge, mono, time } from "../../ui/widgets.js";
+import { enableAcme } from "./acme.js";
 
 const EXPIRY_WARNING_MS = 14 * 86_400_000;
 
@@ -34,6 +35,7 @@ const ACTIONS = [
   },
   {
     label: "Order by ACME",
+    fixes: (message) => [message.includes("photon lb acme enable") && enableAcme({})],
     fields: [
       NAME,
       {
@@ -60,11 +62,12 @@ const ACTIONS = [
 ];
 
 /** @param {Lb.Certificate} certificate */
-function validity({ acme, not_after_unix_ms }) {
-  if (acme?.placeholder) return badge("ordered", "warn", acme.failure);
+export function validity({ acme, not_after_unix_ms }) {
+  if (acme?.placeholder) return acme.failure ? badge("order failing", "bad", acme.failure) : badge("ordered", "warn");
   const leftMs = Number(not_after_unix_ms) - Date.now();
   if (leftMs < 0) return Number(not_after_unix_ms) > 0 && badge("expired", "bad", acme?.failure);
-  return leftMs < EXPIRY_WARNING_MS ? badge("expires soon", "warn", acme?.failure) : badge("valid", "good", acme?.failure);
+  if (leftMs < EXPIRY_WARNING_MS) return badge("expires soon", "warn", acme?.failure);
+  return acme?.failure ? badge("renewal failing", "warn", acme.failure) : badge("valid", "good");
 }
 
 export const Certificates = () =>

@@ -45,8 +45,8 @@ export function editChecks(pool) {
       when: isHttp,
     },
     { name: "domain_name", label: "Host header", flag: "check-host", value: monitor?.domain_name, when: isHttp },
-    number("delay_ms", "Interval (ms)", "check-interval-ms"),
-    number("timeout_ms", "Timeout (ms)", "check-timeout-ms"),
+    number("delay_ms", "Interval (ms)", "check-interval"),
+    number("timeout_ms", "Timeout (ms)", "check-timeout"),
     number("max_retries", "Successes until up", "check-rise"),
     number("max_retries_down", "Failures until down", "check-fall"),
   ];

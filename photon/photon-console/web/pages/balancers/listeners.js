@@ -10,10 +10,10 @@ import { table } from "../../ui/table.js";
 import { mono } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
 import { AccessRules } from "./access.js";
+import { health } from "./health.js";
 import { rewriteFields, rewriteFlags, rewriteSpec, rewriteSummary } from "./rewrite.js";
 import { Routes } from "./routes.js";
 import { sharingFields, sharingFlags, sharingSpec } from "./sharing.js";
-import { health } from "./traffic.js";
 
 /** @type {Field[]} */
 export const LISTENER_FIELDS = [

@@ -7,10 +7,10 @@ import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
 import { useLive } from "../../ui/live.js";
 import { table } from "../../ui/table.js";
-import { amount, badge, warningBanners } from "../../ui/widgets.js";
+import { amount, warningBanners } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
 import { editChecks } from "./checks.js";
-import { health } from "./traffic.js";
+import { health } from "./health.js";
 
 const DRAIN_POLL_INTERVAL_MS = 1000;
 
@@ -205,7 +205,7 @@ export function Pool({ pool, members }) {
       actions: poolActions(pool),
       columns: {
         Member: (row) => html`${hostPort(row.address, row.protocol_port)}<small>${row.name || row.host}</small>`,
-        Health: (row) => (row.weight ? health(row.findings) : badge("draining", "warn")),
+        Health: (row) => health(row.findings),
         Weight: (row) => amount(row.weight),
         Active: ({ stats }) => stats && amount(stats.active),
         Requests: ({ stats }) => stats && amount(stats.requests),

@@ -1,21 +1,14 @@
-// What the nodes report about a load balancer: health, rates and the access log.
+// What the nodes report about a load balancer: rates and the access log.
 
-import { lb } from "../../lib/api.js";
+import { lb, nameOf } from "../../lib/api.js";
+import { photon } from "../../lib/command.js";
 import { bytes, milliseconds, rate } from "../../lib/format.js";
 import { live } from "../../ui/live.js";
 import { table } from "../../ui/table.js";
 import { usageCharts } from "../../ui/usage.js";
 import { amount, badge, mono, size, warningBanners } from "../../ui/widgets.js";
-import { html } from "../../vendor/preact.js";
 
 /** @template F @typedef {import("../../ui/usage.js").UsageChart<F>} UsageChart */
-
-/** @param {Lb.Finding[]} findings */
-export const health = (findings) =>
-  findings.map(
-    ({ gets_traffic, message, machines }) =>
-      html`<div>${badge(gets_traffic ? "serving" : "not serving", gets_traffic ? "good" : "bad", findings.length > 1 ? `${machines.join(", ")}: ${message}` : message)}</div>`,
-  );
 
 /** @type {UsageChart<Lb.UsageFigures>[]} */
 const CHARTS = [
@@ -33,15 +26,24 @@ const CHARTS = [
 export const trafficCharts = (load_balancer) =>
   usageCharts((range) => lb.call("Usage/GetLoadBalancerUsage", { load_balancer, range }), CHARTS);
 
-/** @param {string} load_balancer */
-export const accessLog = (load_balancer) =>
+/** @type {RowAction<Lb.Listener>} */
+const enableLog = (listener) => ({
+  label: `Log port ${listener.protocol_port}`,
+  subject: nameOf(listener),
+  command: () => photon("lb listener update", [nameOf(listener)], { "access-log": "true" }),
+  run: () => lb.call("Listeners/UpdateListener", { listener: listener.id, spec: { access_log: true } }),
+});
+
+/** @type {(load_balancer: string, listeners: Lb.ListenerStatus[]) => Content} */
+export const accessLog = (load_balancer, listeners) =>
   live(
     () => lb.call("Traffic/GetAccessLog", { load_balancer, limit: 500 }),
     ({ entries, warnings }) => [
       warningBanners(warnings),
       table(entries.toReversed(), {
         noun: "log entries",
-        empty: "Turn on the access log on the Listeners tab, then send a request.",
+        empty: "Requests appear here while their listener's access log is on.",
+        actions: listeners.map(({ listener }) => listener && !listener.access_log && enableLog(listener)),
         columns: {
           Time: ({ time }) => amount(Date.parse(time), (unixMs) => new Date(unixMs).toLocaleString()),
           Client: ({ client }) => client,

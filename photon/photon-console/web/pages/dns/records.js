@@ -1,7 +1,7 @@
 // The record editor and the change log.
 
 import { dns } from "../../lib/api.js";
-import { photon } from "../../lib/command.js";
+import { photon, unit } from "../../lib/command.js";
 import { lines } from "../../lib/format.js";
 import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
@@ -30,7 +30,7 @@ const dataFields = (current) => [
 
 /** @type {(verb: string, zone: string, input: Values) => string} */
 const command = (verb, zone, { name, type, data, ttl, comment }) =>
-  photon(`dns record ${verb}`, [zone, name, type, ...lines(data)], { "ttl-s": ttl, comment });
+  photon(`dns record ${verb}`, [zone, name, type, ...lines(data)], { ttl: unit(ttl, "s"), comment });
 
 /**
  * Fails if another user has changed the record set since it was shown. Without data, deletes it.

@@ -7,8 +7,8 @@ import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
 import { live } from "../../ui/live.js";
 import { liveTable, table } from "../../ui/table.js";
-import { badge, card, copyable, facts, mono, saveFile, secrets, time, warningBanners } from "../../ui/widgets.js";
-import { html } from "../../vendor/preact.js";
+import { badge, card, copyable, facts, mono, saveButton, secrets, time, warningBanners } from "../../ui/widgets.js";
+import { handOver, ownerOf } from "../users/credentials.js";
 
 /** @type {(zone: string) => Action} */
 const importKeys = (zone) => ({
@@ -32,16 +32,6 @@ const importKeys = (zone) => ({
   result: ({ ds, notes }) => [copyable("DS record", ds), warningBanners(notes)],
 });
 
-/** @param {Dns.DnssecKeyFile} file */
-function downloadButton({ name, text }) {
-  const save = () => {
-    const url = URL.createObjectURL(new Blob([text], { type: "application/octet-stream" }));
-    saveFile(url, name);
-    URL.revokeObjectURL(url);
-  };
-  return html`<p><button type="button" onClick=${save}>Save ${name}</button></p>`;
-}
-
 /** @type {(zone: string) => Action} */
 const exportKeys = (zone) => ({
   label: "Export keys",
@@ -59,7 +49,7 @@ const exportKeys = (zone) => ({
   ],
   command: ({ format }) => photon("dns dnssec export", [zone, "keys"], { format }),
   run: ({ format }) => dns.call("DnssecKeys/RevealDnssecKeys", { zone, format }),
-  result: ({ files, notes }) => [files.map(downloadButton), warningBanners(notes)],
+  result: ({ files, notes }) => [files.map(saveButton), warningBanners(notes)],
 });
 
 /** @type {(zone: string, status: Dns.Dnssec) => Actions} */
@@ -117,6 +107,13 @@ function dnssecActions(zone, status) {
   ];
 }
 
+/** @param {Dns.Dnssec} status */
+function dnssecState({ state, problem, action }) {
+  if (problem) return badge(`${state}, failing`, "bad");
+  if (action) return badge(`${state}, waiting for the parent`, "warn");
+  return badge(state, state === "signed" ? "good" : "neutral");
+}
+
 /** @param {string} zone */
 export const dnssec = (zone) =>
   live(
@@ -125,10 +122,7 @@ export const dnssec = (zone) =>
       card(
         "DNSSEC",
         [
-          facts({
-            State: badge(status.state, status.state === "signed" ? "good" : "neutral"),
-            "Signatures expire": date(status.signatures_expire_unix_ms),
-          }),
+          facts({ State: dnssecState(status), "Signatures expire": date(status.signatures_expire_unix_ms) }),
           warningBanners([status.problem, status.action, ...status.notes].filter(Boolean)),
           status.ds && copyable("DS record", status.ds),
         ],
@@ -222,8 +216,10 @@ export const tsigKeys = (zone) =>
       Algorithm: (key) => key.algorithm,
       Rights: (key) => [key.transfer && "transfer", key.update && "update"].filter(Boolean).join(", "),
       "Limited to": (key) => mono([...key.names, ...key.types]),
+      Owner: ownerOf,
     },
-    rowActions: ({ name }) => [
+    rowActions: ({ name, owner }) => [
+      handOver(name, owner),
       deletion(name, photon("dns key delete", [zone, name]), () => dns.call("ZoneSettings/DeleteTsigKey", { zone, name })),
     ],
   });

@@ -1,6 +1,6 @@
 // Backups of instances, and their schedule.
 
-import { nameOf, UNSCOPED, vm } from "../../lib/api.js";
+import { nameOf, vm } from "../../lib/api.js";
 import { photon } from "../../lib/command.js";
 import { bytes, count, date } from "../../lib/format.js";
 import { deletion } from "../../ui/dialog.js";
@@ -9,10 +9,11 @@ import { live } from "../../ui/live.js";
 import { liveTable } from "../../ui/table.js";
 import { card, facts, size, time } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
+import { listInstanceTargets } from "../backups/targets.js";
 import { keyFlags, NETWORK, SSH_KEY } from "./launch.js";
 import { operate } from "./lifecycle.js";
 
-const remoteTargets = vm.names("Backups/ListBackupTargets", ({ name }) => name !== "local", UNSCOPED);
+const remoteTargets = async () => (await listInstanceTargets()).map(nameOf).sort();
 /** @type {Field} */
 const TARGET = { name: "target", label: "Target", options: remoteTargets, blank: "local" };
 

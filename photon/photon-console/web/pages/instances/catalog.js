@@ -108,7 +108,12 @@ export const KeyPairs = () =>
     noun: "SSH keys",
     empty: "Import a public key to log in to new instances.",
     actions: [importKey],
-    columns: { Name: nameOf, Fingerprint: (row) => mono(row.fingerprint), Created: (row) => time(row.created_unix_ms) },
+    columns: {
+      Name: nameOf,
+      Fingerprint: (row) => mono(row.fingerprint),
+      "Imported by": (row) => row.created_by,
+      Created: (row) => time(row.created_unix_ms),
+    },
     rowActions: (row) => [
       deletion(row.name, photon("vm key delete", [row.name]), () => vm.call("KeyPairs/DeleteKeyPair", { key_pair: row.id })),
     ],

@@ -3,9 +3,12 @@
 import { base64, nameOf, net, UNSCOPED, vm } from "../../lib/api.js";
 import { photon, unit } from "../../lib/command.js";
 import { bytes, GIB, toEnum } from "../../lib/format.js";
+import { generateSshKey } from "../../lib/ssh.js";
 import { requestProject, spansProjects } from "../../lib/state.js";
 import { NAME } from "../../ui/fields.js";
-import { operate } from "./lifecycle.js";
+import { saveText } from "../../ui/widgets.js";
+import { keyFileName, launchResult } from "./access.js";
+import { follow } from "./lifecycle.js";
 
 /** The images that the current project can use. A list that names a project lacks the public images of the others. */
 export async function listImages() {
@@ -47,8 +50,9 @@ async function transfer(task, rpc, request) {
 
 /** @type {(task: Task, name: string) => Promise<void>} */
 async function fetchIfMissing(task, name) {
+  const project = requestProject();
   if (!name.includes(":") || (await listImages()).some((image) => image.name === name)) return;
-  await transfer(task, "Catalog/FetchImage", { name });
+  await transfer(task, "Catalog/FetchImage", { project, name });
 }
 
 /** @type {RowAction<Vm.Instance>} */
@@ -73,11 +77,15 @@ export const NETWORK = {
   errors: /network/,
 };
 
+/** An option beside the names of the project's keys. */
+const NEW_KEY = "(generate)";
+const keyNames = vm.names("KeyPairs/ListKeyPairs");
+
 /** @type {Field} */
 export const SSH_KEY = {
   name: "key",
   label: "SSH key",
-  options: vm.names("KeyPairs/ListKeyPairs"),
+  options: keyNames,
   blank: "None",
   hint: "Without a key, most cloud images allow no login.",
 };
@@ -86,7 +94,7 @@ export const SSH_KEY = {
  * Without `--no-key`, the command would add the key of `photon vm ssh`.
  * @param {string} [key]
  */
-export const keyFlags = (key) => ({ key, "no-key": !key });
+export const keyFlags = (key) => (key === NEW_KEY ? {} : { key, "no-key": !key });
 
 /**
  * The operand that describes a network interface.
@@ -123,7 +131,7 @@ export const launch = {
       blank: "Default",
       when: (input) => input.network,
     },
-    SSH_KEY,
+    { ...SSH_KEY, value: NEW_KEY, options: async () => [[NEW_KEY, "Generate a new key"], ...(await keyNames())] },
     { name: "group", label: "Placement group", options: vm.names("Groups/ListGroups"), blank: "None" },
     {
       name: "user_data",
@@ -156,8 +164,10 @@ export const launch = {
       "user-data": user_data && "user-data.txt",
     }),
   async run({ name, image, cpus, group, recovers, network, ...input }, task) {
-    await fetchIfMissing(task, image);
-    await operate(task, "Instances/CreateInstance", {
+    const project = requestProject();
+    const [newKey] = await Promise.all([input.key === NEW_KEY ? generateSshKey() : undefined, fetchIfMissing(task, image)]);
+    const operation = await vm.call("Instances/CreateInstance", {
+      project,
       name,
       image,
       cpus,
@@ -168,7 +178,8 @@ export const launch = {
       pool: input.pool,
       disk_bytes: input.disk && input.disk * GIB,
       interfaces: network && [{ network, address: input.address, security_groups: input.security && [input.security] }],
-      key_pairs: input.key && [input.key],
+      key_pairs: input.key && !newKey ? [input.key] : [],
+      public_key: newKey?.publicKey,
       user_data: await base64(input.user_data?.trimStart()),
       stays_off: input.off,
       driver_cdrom: input.driver_cdrom,
@@ -180,5 +191,11 @@ export const launch = {
         has_tpm: input.tpm,
       },
     });
+    // The dialog may be closed before the instance has started.
+    if (newKey) saveText(keyFileName(operation.instance_id), newKey.privateKey);
+    await follow(task, operation);
+    const instance = await vm.call("Instances/GetInstance", { project, instance: operation.instance_id });
+    return { instance, privateKey: newKey?.privateKey };
   },
+  result: launchResult,
 };

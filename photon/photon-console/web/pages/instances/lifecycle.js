@@ -11,21 +11,29 @@ const POLL_INTERVAL_MS = 500;
 /** @typedef {{[Rpc in keyof Vm.Calls]: Vm.Calls[Rpc]["response"] extends Vm.Operation ? Rpc : never}[keyof Vm.Calls]} Operating */
 
 /**
- * Starts an operation and follows it in the task list. It polls, because browsers allow only six open streams to a server.
+ * Starts an operation and follows it in the task list.
  * @type {<Rpc extends Operating>(task: Task, rpc: Rpc, request: Vm.Calls[Rpc]["request"]) => Promise<void>}
  */
 export async function operate(task, rpc, request) {
-  /** @type {Vm.Operation} */
-  let operation = await vm.call(rpc, request);
+  const operation = await vm.call(rpc, request);
   task.detach();
+  await follow(task, operation, rpc === "Instances/DeleteInstance");
+}
+
+/**
+ * Waits for an operation's end. It polls, because browsers allow only six open streams to a server.
+ * @type {(task: Task, started: Vm.Operation, isDeletion?: boolean) => Promise<void>}
+ */
+export async function follow(task, started, isDeletion) {
+  let operation = started;
   while (operation.state === "OPERATION_STATE_RUNNING") {
     task.report(operation.phase, operation.percent / 100);
     await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL_MS));
     try {
-      operation = await vm.call("Operations/GetOperation", { ...UNSCOPED, id: operation.id });
+      operation = await vm.call("Operations/GetOperation", { ...UNSCOPED, id: operation.id }, { project: started.project_id });
     } catch (thrown) {
       const { code, message } = asApiError(thrown);
-      if (code === "not_found" && rpc === "Instances/DeleteInstance") return;
+      if (code === "not_found" && isDeletion) return;
       if (code !== "unavailable" || Date.now() >= Number(operation.deadline_unix_ms)) throw thrown;
       operation = { ...operation, phase: message };
     }

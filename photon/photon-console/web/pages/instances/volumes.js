@@ -28,7 +28,7 @@ function volumeActions(row) {
       label: "Grow",
       subject,
       fields: [SIZE],
-      command: ({ size }) => photon("vm volume grow", [subject, unit(size, "G")]),
+      command: ({ size }) => photon("vm volume resize", [subject, unit(size, "G")]),
       run: ({ size }) => vm.call("Volumes/UpdateVolume", { volume, size_bytes: size * GIB }),
     },
     {

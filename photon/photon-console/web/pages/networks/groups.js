@@ -13,7 +13,7 @@ import { heading, link, mono, time } from "../../ui/widgets.js";
 import { listAll, PROTOCOLS } from "./resources.js";
 
 /** The source addresses of the nodes and their load balancers: `prismnet_proto::hosts::HOSTS`. */
-const HOSTS = "169.254.192.0/18";
+export const HOSTS = "169.254.192.0/18";
 
 /** @type {Action} */
 const createGroup = {

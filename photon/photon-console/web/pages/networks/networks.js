@@ -21,7 +21,7 @@ export const NETWORK = { name: "network", label: "Network", required: true, opti
  * The name that the CLI gives a subnet.
  * @type {(network: string, cidr: string) => string}
  */
-const subnetName = (network, cidr) => `${network}-${cidr.split("/")[0]}`;
+export const subnetName = (network, cidr) => `${network}-${cidr.split("/")[0]}`;
 
 /** @param {string} text */
 function parseRange(text) {

@@ -21,3 +21,12 @@ export const portName = (port) => port.name || port.dns_name || port.id;
 export const addressesOf = (entries) => entries.map(({ address }) => address);
 /** @type {(network: Net.Network, subnets: Net.Subnet[]) => string[]} */
 export const cidrsOf = (network, subnets) => subnets.filter((subnet) => subnet.network_id === network.id).map(({ cidr }) => cidr);
+
+export const externalNetworks = net.names("Networks/ListNetworks", (network) => network.external);
+/** @type {Field} */
+export const SUBNET = {
+  name: "subnet",
+  label: "Subnet",
+  required: true,
+  options: async () => (await net.list("Subnets/ListSubnets")).map(({ id, cidr }) => [id, cidr]),
+};

@@ -1,11 +1,12 @@
 // The picture of a project's networks, with the answer of `why` drawn on it.
 
 import { net } from "../../lib/api.js";
-import { photon, quote } from "../../lib/command.js";
+import { photon } from "../../lib/command.js";
 import { showsAllProjects } from "../../lib/state.js";
 import { live, useLive } from "../../ui/live.js";
 import { card, copyable, projectPrompt } from "../../ui/widgets.js";
 import { html, useState } from "../../vendor/preact.js";
+import { remedyOf } from "../fixes/network.js";
 import { BOX, buildGraph, findPath } from "./graph.js";
 import { listAll, PROTOCOLS } from "./resources.js";
 
@@ -67,11 +68,12 @@ function box({ id, icon, title, detail, ends, x, y }, selected, pick) {
 }
 
 /** @param {Net.WhyResponse} answer */
-function explanation({ outcome, message, steps, remedy }) {
+function explanation(answer) {
+  const { outcome, message, steps } = answer;
   const [title, tone] = OUTCOMES[outcome];
   return html`<div class="banner ${tone}" role="status"><strong>${title}</strong><p>${message}</p></div>
     <ol>${steps.map((step) => html`<li class=${!step.passes && "error"}>${step.message}</li>`)}</ol>
-    ${remedy.length > 0 && copyable("Fix", photon(`net ${remedy.map(quote).join(" ")}`))}`;
+    ${remedyOf(answer)}`;
 }
 
 /** @type {(question: Record<string, string>) => Promise<(Net.WhyResponse & {ends: string[]}) | undefined>} */

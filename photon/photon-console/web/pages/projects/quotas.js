@@ -30,7 +30,7 @@ const describe = (resource) => FLAGS[resource] ?? [resource.replaceAll("_", "-")
 const titleOf = ({ resource }) => describe(resource)[0].replaceAll("-", " ").replace("cpus", "vCPUs").replace(" ips", " IPs");
 
 /** @param {Quota} quota */
-function usage(quota) {
+export function quotaUsage(quota) {
   if (quota.resource.startsWith("instance_disk_")) return `${count(quota.limit ?? 0)} per instance`;
   const [, suffix, scale = 1] = describe(quota.resource);
   const format = suffix ? bytes : count;
@@ -71,7 +71,7 @@ function quotaTable(heading, read, write) {
   return liveTable(load, {
     noun: "quotas",
     heading,
-    columns: { Resource: titleOf, Usage: usage },
+    columns: { Resource: titleOf, Usage: quotaUsage },
     rowActions: (quota) => [edit(quota)],
   });
 }

@@ -130,7 +130,7 @@ export function ObjectBrowser({ name, prefix }) {
     },
     rowActions: (row) => objectActions(bucket, row),
   };
-  if (withVersions) spec.columns.Version = (row) => [mono(row.versionId), " ", row.isLatest && badge("latest", "good")];
+  if (withVersions) spec.columns.Version = (row) => [mono(row.versionId), " ", row.isLatest && badge("latest", "neutral")];
 
   const folders = prefix.split("/").slice(0, -1);
   const crumbs = [name, ...folders].map((text, depth) => [

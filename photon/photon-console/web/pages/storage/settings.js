@@ -93,7 +93,7 @@ function setQuota({ name, quota }) {
       { name: "objects", label: "Objects", type: "number", value: quota?.objects },
     ],
     command: (input) =>
-      photon(isLimited(input) ? "storage quota set" : "storage quota remove", [name], {
+      photon(isLimited(input) ? "storage quota set" : "storage quota delete", [name], {
         size: input.gib === currentGib ? quota?.bytes : unit(input.gib, "GiB"),
         objects: input.objects,
       }),
@@ -159,7 +159,7 @@ export function bucketSettings(bucket) {
   const target = replication?.target;
   const stop = deletion(
     name,
-    photon("storage replication remove", [name]),
+    photon("storage replication delete", [name]),
     () => storage.call("Buckets/DeleteBucketReplication", { bucket: name }),
     { label: "Stop replication", role: "admin", text: "The copies at the target stay." },
   );

@@ -55,7 +55,7 @@ const deleteWebhook = ({ name, project }) => ({
 
 /** @param {Store.Webhook} webhook */
 function webhookState({ pending_events, pending_events_max, error }) {
-  if (Number(pending_events) === 0) return badge("idle", "good");
+  if (Number(pending_events) === 0 && !error) return badge("idle", "good");
   if (Number(pending_events) >= Number(pending_events_max)) return badge("full", "bad", error);
   return error ? badge("failing", "bad", error) : badge("delivering", "good");
 }

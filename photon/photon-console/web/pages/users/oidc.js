@@ -33,7 +33,13 @@ const setProvider = (current) => ({
       advanced: true,
     },
     { name: "name_claim", label: "Name claim", value: current.name_claim, hint: "Default: email.", advanced: true },
-    { name: "groups_claim", label: "Groups claim", value: current.groups_claim, hint: "Default: groups.", advanced: true },
+    {
+      name: "groups_claim",
+      label: "Groups claim",
+      value: current.groups_claim,
+      hint: "Default: groups. A path such as realm_access.roles works too.",
+      advanced: true,
+    },
     {
       name: "ca_pem",
       label: "CA certificate",
@@ -67,7 +73,7 @@ const setProvider = (current) => ({
 
 /** @param {string} issuer */
 const removeProvider = (issuer) =>
-  deletion(issuer, photon("oidc remove"), () => cloud.call("SingleSignOn/RemoveProvider", {}), {
+  deletion(issuer, photon("oidc delete"), () => cloud.call("SingleSignOn/RemoveProvider", {}), {
     label: "Remove",
     text: "The sessions of its users end. The users and the roles of groups are kept.",
   });
@@ -112,7 +118,7 @@ export const SingleSignOn = () =>
       ${table(settings.group_roles, {
         noun: "group roles",
         heading: "Roles of groups",
-        empty: "A person's first login needs a group that has a role.",
+        empty: "A person's first login needs an invitation, or a group that has a role.",
         key: roleKey,
         actions: [grantGroupRole()],
         columns: { Group: (row) => row.group, ...roleColumns },

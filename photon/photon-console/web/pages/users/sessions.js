@@ -44,7 +44,7 @@ export const sessionTable = (user) =>
       Address: (row) => mono(row.address),
       Client: (row) => describeClient(row.client),
       Started: (row) => time(row.created_unix_ms),
-      "Last used": (row) => (row.is_current ? badge("this session", "good") : time(row.last_used_unix_ms)),
+      "Last used": (row) => (row.is_current ? badge("this session", "neutral") : time(row.last_used_unix_ms)),
       Expires: (row) => time(row.expires_unix_ms),
     },
     rowActions: (row) => [endSession(row)],
