@@ -60,3 +60,14 @@ test("an operator filters and pages the entries of all projects", async () => {
   await admin.page.getByLabel("To", { exact: true }).fill("2001-01-01");
   await admin.sees("No entries");
 });
+
+test("an entry shows the fields that were changed", async () => {
+  photon("net group create web");
+  photon("net group allow web tcp:8443 --from 10.9.0.0/16");
+  photon("net group update web --name 'a b=c'");
+  const admin = await User.admin();
+  await admin.go("Audit log");
+  assert.match(await admin.row("AddRules").innerText(), /8443[^]*10\.9\.0\.0\/16/);
+  await admin.row("UpdateSecurityGroup").locator(".pair", { hasText: 'name="a b=c"' }).waitFor();
+  await admin.audit("audit-fields");
+});

@@ -19,7 +19,14 @@ test("a worker's console manages the cloud and moves an instance", async () => {
   await user.act("Delete");
   await user.go("Overview");
   await user.act("Maintenance", {}, /^n2/);
-  await user.act("Maintenance", { "Return the node": true }, /^n2/);
+  await user.seesBadge("maintenance", "warn");
+  await user.remove("--cancel", "End maintenance of n2");
+});
+
+test("encryption is enabled from its problem", async () => {
+  photon("net encryption disable");
+  const user = await User.admin();
+  await user.remove("is not encrypted", "Enable encryption");
 });
 
 test("another node answers for a service that is down on this one", async () => {

@@ -17,6 +17,8 @@ const PHONE = { width: 375, height: 700 };
 export const shell = (script) => execFileSync("bash", ["-ec", script], { encoding: "utf8", stdio: "pipe" }).trim();
 /** @param {string} words */
 export const photon = (words) => shell(`"$PHOTON" --timeout-s 60 ${words}`);
+/** @param {string} words */
+export const json = (words) => JSON.parse(photon(`-o json ${words}`));
 /** @type {(name: string, content: string | Buffer, mimeType?: string) => {name: string, mimeType: string, buffer: Buffer}} */
 export const file = (name, content, mimeType = "text/plain") => ({ name, mimeType, buffer: Buffer.from(content) });
 
@@ -152,6 +154,15 @@ export class User {
     return user;
   }
 
+  /** @type {(name: string, password: string) => Promise<User>} */
+  static async withPassword(name, password) {
+    const user = await User.visit(origin);
+    await user.page.getByLabel("Name").fill(name);
+    await user.page.getByLabel("Password").fill(password);
+    await user.page.keyboard.press("Enter");
+    return user;
+  }
+
   /** @param {string} url */
   openTab(url) {
     return User.#open(this.page.context(), url);
@@ -218,6 +229,13 @@ export class User {
       .catch(async () => assert.fail(`no ${text} in:\n${await main.innerText()}`));
   }
 
+  /** @type {(text: string, tone: Tone) => Promise<void>} */
+  async seesBadge(text, tone) {
+    const main = this.page.locator("main");
+    const badge = main.locator(`.badge.${tone}`).getByText(text, { exact: true }).first();
+    await badge.waitFor().catch(async () => assert.fail(`no ${tone} badge ${text} in:\n${await main.innerText()}`));
+  }
+
   /** @type {(section: string, ...links: string[]) => Promise<void>} */
   async go(section, ...links) {
     await this.page.getByLabel("Sections").getByText(section).click();
@@ -235,8 +253,8 @@ export class User {
   async open(label, input = {}, row = undefined) {
     await (row ? this.row(row) : this.page.locator("main")).getByRole("button", { name: label, exact: true }).first().click();
     await this.dialog.waitFor();
-    for (const summary of await this.dialog.locator("summary").all()) await summary.click();
     for (const [name, value] of Object.entries(input)) {
+      for (const summary of await this.dialog.locator("details:not([open]) > summary").all()) await summary.click();
       const control = this.dialog.getByLabel(name, { exact: typeof value !== "boolean" });
       const type = await control.evaluate((/** @type {HTMLInputElement} */ element) => element.type);
       if (type === "checkbox") await control.setChecked(value);
@@ -247,15 +265,20 @@ export class User {
     await this.dialog.locator("[aria-busy=true]").first().waitFor({ state: "detached" });
   }
 
+  /** Checks the command of the open form, and submits the form. */
+  async submit() {
+    this.lastCommand = await this.dialog.getByLabel("Equivalent command").locator("code").innerText();
+    assertParses(this.lastCommand);
+    await this.dialog.locator("[type=submit]").click();
+  }
+
   /**
    * Fills in and submits a form, checks its command, and waits for success. Returns the copyable results.
    * @type {(label: string, input?: Values, row?: string | RegExp) => Promise<string[]>}
    */
   async act(label, input, row) {
     await this.open(label, input, row);
-    this.lastCommand = await this.dialog.locator("figure code").innerText();
-    assertParses(this.lastCommand);
-    await this.dialog.locator("[type=submit]").click();
+    await this.submit();
     await this.page.waitForFunction(
       () => document.querySelector("dialog :is(.error, .bad)") || !document.querySelector("dialog form, .tasks progress"),
     );

@@ -147,7 +147,10 @@ test("a bucket is versioned, shared and replicated", async () => {
   assert.equal(`${await user.download(() => user.row("3 B").getByRole("link").click())}`, "old");
   await user.remove("5 B", "Delete version");
   assert.equal(await fetchShared(), "old");
-  await user.follow("Settings");
+  photon("storage replication pause source");
+  await user.go("Overview");
+  await user.remove("replication-paused", "Resume replication");
+  await user.go("Storage", "source", "Settings");
   await user.act("Stop replication");
 });
 

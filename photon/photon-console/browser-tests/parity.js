@@ -13,6 +13,13 @@ const NO_TRACE = { leavesNoTrace: true };
 const EXEMPT = {
   "backup of ": "not a command",
   "net why": "not a form",
+  "vm ssh": "not a form",
+  "vm exec": "needs a guest agent; in shop.js",
+  "backup target add": "two clouds cannot share a location; in fixes.js",
+  "net access close": "needs its problem; in fixes.js",
+  "net encryption ": "needs its problem; in cluster.js",
+  "storage replication resume --all": "needs its problem; in forms.js",
+  "token create --join --voter": "the form of Add node",
   "migrate run": "not a form",
   "storage disk remove": "needs a third disk",
 };
@@ -36,6 +43,7 @@ compare("users and roles", async (user, twins) => {
   await user.follow(Name);
   await twins.act("Enable");
   await twins.act("Reset password", {}, undefined, NO_TRACE);
+  for (const label of ["Require second factor", "Make second factor optional"]) await twins.act(label, {}, undefined, NO_TRACE);
   await twins.act("Revoke", {}, "editor");
   await twins.act("Delete");
   await user.go("Users", "Single sign-on");
@@ -344,6 +352,16 @@ compare("storage", async (user, twins) => {
   await user.go("Storage", "files", "Settings");
   await twins.act("Set replication", { ...target, ...credentials });
   await twins.act("Stop replication");
+  await user.go("Backups", "Instance targets");
+  await twins.act("Add instance target", {
+    Name: "guests",
+    Location: "s3://replica/guests",
+    Endpoint: target.Endpoint,
+    "Access key": access_key,
+    "Secret key": secret_key,
+    "CA certificate": ca,
+  });
+  await twins.act("Remove");
   await user.go("Storage");
   await twins.act("Delete", { "Delete all": true }, "files");
 });

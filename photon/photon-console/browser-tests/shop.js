@@ -8,8 +8,10 @@ import { eventually, file, origin, photon, shell, User } from "./driver.js";
 
 const tutorial = readFileSync("tutorial.sh", "utf8");
 const visitShop = () => shell(readFileSync("visit.sh", "utf8"));
+/** What each launch has ended with, by instance. */
+const loginCommands = /** @type {Record<string, string>} */ ({});
 
-test("the tutorial's shop is built by clicking", async () => {
+test("the tutorial's shop is built without a shell", async () => {
   const user = await User.admin();
   await user.go("Storage");
   await user.audit("empty");
@@ -23,27 +25,21 @@ test("the tutorial's shop is built by clicking", async () => {
   await user.act("Upload image", { Name: "debian", File: "guest/disk.qcow2" });
   await user.follow("Placement groups");
   await user.act("Create group", { Name: "web" });
-  await user.follow("SSH keys");
-  await user.act("Import key", { Name: "ada", "Public key": shell("ssh-keygen -qt ed25519 -N '' -f ada; cat ada.pub") });
   await user.follow("Instances");
   const script = /<<'END'\n(.*)\nEND/s.exec(tutorial)?.[1].replace("KEY", key.join(":"));
   for (const Name of ["web-1", "web-2"]) {
-    await user.act("Launch instance", {
-      Name,
-      "Memory (MiB)": 256,
-      "Placement group": "web",
-      "SSH key": "ada",
-      "User data": script,
-    });
+    await user.open("Launch instance", { Name, "Memory (MiB)": 256, "Placement group": "web", "User data": script });
+    const [download] = await Promise.all([user.page.waitForEvent("download"), user.submit()]);
+    await download.saveAs(download.suggestedFilename());
+    loginCommands[Name] = await user.dialog.getByLabel("Log in from").locator("code").innerText();
+    await user.audit("launched");
+    await user.button("Close").click();
   }
 
-  await user.go("Networks", "Security groups", "default");
-  await user.act("Add rule", { Ports: 8080, Remote: "hosts" });
   await user.go("DNS");
   await user.act("Create zone", { Name: "example.org" });
-  shell(/^openssl.*/m.exec(tutorial)?.[0] ?? "false");
   await user.go("Load balancers", "Certificates");
-  await user.act("Upload certificate", { Name: "shop", Certificate: "cert.pem", "Private key": "key.pem" });
+  await user.act("Upload certificate", { Name: "shop", Certificate: "shop.pem" });
   await user.follow("Load balancers");
   await user.act("Create load balancer", {
     Name: "shop",
@@ -53,7 +49,29 @@ test("the tutorial's shop is built by clicking", async () => {
     "Member port": 8080,
     "DNS name": "shop.example.org",
   });
+  await user.follow("shop");
+  await user.act("Allow tcp:8080 from hosts");
+  await user.seesBadge("healthy", "good");
   for (const text of [/The shop is open/, /from web-1/, /from web-2/]) await eventually(() => assert.match(visitShop(), text));
+});
+
+test("a default launch ends with a command that logs in", async () => {
+  const user = await User.admin();
+  await user.go("Networks", "Security groups", "default");
+  await user.remove("tcp:22");
+  await user.go("Instances", "web-1");
+  await user.sees("SSH is blocked");
+  await user.audit("instance");
+  await user.act("Allow tcp:22 from hosts");
+  await user.page.getByText("SSH is blocked").waitFor({ state: "detached" });
+  const command = loginCommands["web-1"];
+  assert.match(command, /--project default/);
+  assert.equal(shell(`${command.replace(/^photon/m, '"$PHOTON"')} -- hostname`), "web-1");
+
+  await user.act("Set password", { User: "debian", Password: "it's $(secret)" });
+  assert.doesNotMatch(photon("vm exec web-1 -- grep debian /etc/passwd"), /^debian:x:/);
+  await user.go("Instances", "SSH keys");
+  await user.act("Import key", { Name: "ada", "Public key": shell("ssh-keygen -qt ed25519 -N '' -f ada; cat ada.pub") });
 });
 
 test("a guest's console answers, its markup stays text, and revocation closes it", async () => {
@@ -94,7 +112,7 @@ test("the topology shows why traffic is blocked", async () => {
   await user.page.getByLabel("Traffic").fill("tcp:5432");
   await user.page.locator(".topology .bad .verdict").waitFor();
   await user.audit("why");
-  photon((await user.page.getByLabel("Fix").locator("code").innerText()).replace("photon ", ""));
+  await user.act("Allow tcp:5432 from hosts");
   await user.page.locator(".topology .good .verdict").waitFor();
 });
 

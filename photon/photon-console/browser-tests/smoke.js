@@ -9,6 +9,7 @@ test("a login link works once, and its session can store an object", async () =>
   const link = photon("console");
   const user = await User.visit(link);
   await user.sees("photon backup schedule");
+  await user.row("photon backup schedule").getByRole("button", { name: "Add target" }).waitFor();
   await user.sees("copies (too few disks for 4+2)");
   await user.audit("first-login");
   assert.equal((await user.request("POST", "/session", { code: link.split("=")[1] })).status(), 401);
@@ -36,6 +37,10 @@ test("a login link works once, and its session can store an object", async () =>
 
   await user.go("Audit log");
   assert.match(await user.row("bucket=smoke").innerText(), /admin[^]*CreateBucket[^]*ok/);
+
+  await user.go("Overview", "Project");
+  await user.sees("No problems");
+  await user.sees("CreateBucket");
 
   const authorization = `Bearer ${await user.sessionId()}`;
   await user.button("Log out").click();

@@ -25,7 +25,7 @@ const chosen = new Set();
 const LISTS = {
   cloud: ["Projects", "Tokens", "Users"],
   prismnet: ["Networks", "Subnets", "Routers", "SecurityGroups", "SecurityGroups/ListRules", "Ports", "FloatingIps"],
-  plasmavmc: ["Images", "KeyPairs", "Groups", "Instances", "Volumes", "Snapshots", "Backups"],
+  plasmavmc: ["Images", "KeyPairs", "Groups", "Instances", "Volumes", "Snapshots", "Backups", "Backups/ListBackupTargets"],
   fiberlb: ["Certificates", "LoadBalancers", "Pools", "Listeners"],
   lightningstor: ["Buckets", "AccessKeys", "Webhooks"],
   flashdns: ["Zones"],

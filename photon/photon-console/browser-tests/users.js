@@ -6,13 +6,15 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { after, test } from "node:test";
 
-import { eventually, file, origin, photon, shell, User } from "./driver.js";
+import { eventually, file, json, origin, photon, shell, User } from "./driver.js";
 import { CLIENT, ISSUER, startProvider } from "./provider.js";
 
 const accounts = {
   1001: { email: "Ada@example.org", email_verified: true, groups: ["developers", "support", "choir"] },
   1002: { email: "eve@example.org", groups: ["choir"] },
   1003: { preferred_username: "admin", groups: ["support"] },
+  1004: { email: "grace@example.org", email_verified: true, groups: [] },
+  1005: { email: "linus@example.org", groups: [] },
 };
 const provider = await startProvider(accounts);
 after(provider.close);
@@ -31,17 +33,6 @@ async function throughProvider(account, url = origin) {
   return user;
 }
 
-/** @type {(name: string, password: string) => Promise<User>} */
-async function withPassword(name, password) {
-  const user = await User.visit(origin);
-  await user.page.getByLabel("Name").fill(name);
-  await user.page.getByLabel("Password").fill(password);
-  await user.page.keyboard.press("Enter");
-  return user;
-}
-
-/** @param {string} words */
-const json = (words) => JSON.parse(photon(`-o json ${words}`));
 /** @param {string} words */
 const names = (words) => json(words).map((/** @type {Values} */ row) => row.name);
 
@@ -51,7 +42,7 @@ test("an operator is added in the console, and sets up single sign-on", async ()
   const [password] = await admin.act("Create user", { Name: "olga@example.org" });
   await admin.act("Grant role", { Role: "operator" }, "olga");
 
-  const olga = await withPassword("olga@example.org", `${password}x`);
+  const olga = await User.withPassword("olga@example.org", `${password}x`);
   await olga.sees("the name or password is wrong");
   await olga.page.getByLabel("Password").fill(password);
   await olga.page.keyboard.press("Enter");
@@ -87,7 +78,7 @@ test("an operator is added in the console, and sets up single sign-on", async ()
   await olga.act("Change password", { "Current password": password, "New password": changed, "Repeat it": changed });
   await olga.sees("this session");
   await olga.audit("account");
-  const second = await withPassword("OLGA@example.org", changed);
+  const second = await User.withPassword("OLGA@example.org", changed);
   await second.button("Log out").waitFor();
   await olga.act("End", {}, /^(?![^]*this session)/);
   await second.sees("Your session has ended");
@@ -211,6 +202,27 @@ test("a login needs its own state and a group with a role, and cannot take the n
   await (await throughProvider("1002")).sees("none of your groups has a role");
   await (await throughProvider("1003")).button("Log out").waitFor();
   assert.match(names("user list").join(), /^ada@example.org,admin-[0-9a-f]{8},olga@example.org$/);
+});
+
+test("an invited person and a linked user log in without a group", async () => {
+  const admin = await User.admin();
+  await admin.go("Users");
+  await admin.act("Invite user", { "Email address": "grace@example.org" });
+  await admin.act("Grant role", { Role: "viewer", Project: "shop" }, "grace");
+  await admin.seesBadge("invited", "neutral");
+  await admin.audit("invitation");
+  await (await throughProvider("1004")).sees("Project shop");
+
+  await admin.act("Create user", { Name: "linus" });
+  await admin.follow("linus");
+  await admin.act("Grant role", { Role: "viewer", Project: "blog" });
+  await admin.open("Link identity", { "Identify by": "subject", Subject: "1005" });
+  await admin.audit("link-identity");
+  await admin.submit();
+  await admin.sees(ISSUER);
+  await (await throughProvider("1005")).sees("Project blog");
+  await admin.act("Unlink identity");
+  await admin.button("Reset password").waitFor();
 });
 
 test("photon login uses the provider, and takes the groups of each login", async () => {

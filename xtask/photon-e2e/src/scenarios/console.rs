@@ -48,6 +48,14 @@ pub(super) async fn console_logs_users_in_through_an_oidc_provider(run: Run) -> 
     run_browser_tests(run, "console/users.sh").await
 }
 
+pub(super) async fn console_shows_health_and_applies_fixes(run: Run) -> Result<()> {
+    run_browser_tests(run, "console/fixes.sh").await
+}
+
+pub(super) async fn console_manages_second_factors_and_credentials(run: Run) -> Result<()> {
+    run_browser_tests(run, "console/credentials.sh").await
+}
+
 /// A list or search of 1,000 instances takes at most 100 ms.
 pub(super) async fn console_is_fast_with_many_instances(run: Run) -> Result<()> {
     let dir = run.dir.clone();

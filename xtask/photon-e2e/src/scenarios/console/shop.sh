@@ -5,5 +5,7 @@
 
 tutorial sh > tutorial.sh
 tutorial bash > visit.sh
+grep ^openssl tutorial.sh | bash 2> openssl.log
+cat cert.pem key.pem > shop.pem
 mirror_debian
 browse shop
