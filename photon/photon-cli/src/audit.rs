@@ -11,7 +11,10 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use crate::{
     connect::{AuthChannel, nodes, request},
     context,
+    convention::json,
     output::{Output, Row, remark},
+    selection,
+    terminal::Filter,
 };
 
 pub(crate) const EXAMPLES: &str = "Examples:
@@ -27,9 +30,6 @@ const LIMIT_DEFAULT: u32 = 50;
 pub(crate) struct Audit {
     /// Words that an entry must contain, such as a resource's name or an address.
     words: Vec<String>,
-    /// Project name or ID. Default: all that you may see.
-    #[arg(long)]
-    project: Option<String>,
     /// Name or ID of a user, or name of a token.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
@@ -67,6 +67,7 @@ struct EntryRow {
     user_id: String,
     is_operator: bool,
     address: String,
+    #[serde(flatten, serialize_with = "json::project_name")]
     project: String,
     project_id: String,
     service: String,
@@ -134,7 +135,7 @@ pub(crate) async fn run(args: Audit, context: Option<&str>, output: Output, time
     let mut client = AuditClient::new(nodes::voter_channel(&context::load(context)?)?);
     let timeout = Duration::from_secs(timeout_s);
     let mut query = ListAuditEntriesRequest {
-        project: args.project.unwrap_or_default(),
+        project: selection::project().unwrap_or_default(),
         user: args.user.unwrap_or_default(),
         service: args.service.unwrap_or_default(),
         action: args.action.unwrap_or_default(),
@@ -181,7 +182,7 @@ async fn export(
     query.page_size = PAGE_SIZE;
     loop {
         let page = client.export_audit_entries(request(query.clone(), timeout)).await?.into_inner();
-        photon_runtime::output::bytes(page.csv.as_bytes())?;
+        Filter::for_stdout().print(page.csv.as_bytes())?;
         if page.next_page_token.is_empty() {
             return Ok(());
         }

@@ -3,13 +3,17 @@
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, Result};
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 use photon_runtime::operator::{Shell, completions, manual};
 use photon_up::{Options, Servers, UnitEvent};
 
 use crate::{
-    audit, cluster, console, context, dns, doctor, image, lb, login, migrate, net, node, notify,
-    outcome::report, output::Output, pki, project, secret, status, storage, token, user, vm,
+    audit, cluster, console, context,
+    convention::{self, duration},
+    dns, doctor, image, lb, login, migrate, net, node, notify,
+    outcome::report,
+    output::Output,
+    pki, project, secret, status, storage, token, user, vm,
 };
 
 const EXAMPLES: &str = "Examples:
@@ -31,7 +35,7 @@ Ctrl-C stops everything, and the next `photon up` continues with the same data. 
 
 const STATUS_EXAMPLES: &str = "Examples:
   photon status
-  photon status --wait-s 60
+  photon status --wait 1m
   photon status --processes
   photon --context work --output json status
 
@@ -43,6 +47,7 @@ const CONTEXT_EXAMPLES: &str = "Examples:
       --flashdns-endpoint https://dns1:7201 --ca ca.crt --token-file ada.token \\
       --cert user-ada.crt --key user-ada.key
   photon context update work --flaredb-endpoint https://db1:7001,https://db4:7001,https://db3:7001
+  photon context update work --project shop
   photon context use work
   photon context list
 
@@ -96,7 +101,7 @@ const VM_EXAMPLES: &str = "Examples:
   photon vm launch debian web --key ada
   photon vm list
   photon vm exec web -- uptime
-  photon vm log web --follow
+  photon vm logs web --follow
   photon vm stop web
   photon vm delete web";
 
@@ -123,6 +128,8 @@ const TOKEN_EXAMPLES: &str = "Examples:
 
 const NODE_EXAMPLES: &str = "Examples:
   photon node list
+  photon node list --service vm
+  photon node top
   photon node maintenance m2
   photon node drain m2
   photon node remove m2
@@ -153,17 +160,31 @@ pub(crate) struct Cli {
     /// Context to use. Default: the current context.
     #[arg(long, global = true, display_order = 900, env = "PHOTON_CONTEXT", value_name = "NAME")]
     pub(crate) context: Option<String>,
+    /// Project name or ID. Default: PHOTON_PROJECT, else the context's project.
+    #[arg(long, global = true, display_order = 900, value_name = "NAME")]
+    pub(crate) project: Option<String>,
+    /// Ignore the selected project, and list all projects that you can see.
+    #[arg(long, global = true, display_order = 900)]
+    pub(crate) all_projects: bool,
     /// Output format: table or JSON.
     #[arg(long, short, global = true, display_order = 900, value_enum, default_value_t = Output::Table, env = "PHOTON_OUTPUT")]
     pub(crate) output: Output,
-    /// Request timeout in seconds.
-    #[arg(long, global = true, display_order = 900, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=300))]
+    /// Timeout of each request.
+    #[arg(long = "request-timeout", alias = "timeout-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds_within(1..=300), global = true, display_order = 900, default_value = "10s")]
     pub(crate) timeout_s: u64,
     #[command(subcommand)]
     command: Command,
 }
 
 impl Cli {
+    pub(crate) fn refresh_node_list(&self) {
+        if self.command.needs_node_list() {
+            // Best effort: if the refresh fails, the cached node list is used.
+            block_on(login::refresh(self.context.as_deref())).ok();
+        }
+    }
+
     pub(crate) fn is_dns_command(&self) -> bool {
         matches!(&self.command, Command::Dns(command) if !matches!(command, dns::Command::Domain(_)))
     }
@@ -194,8 +215,9 @@ enum Command {
     /// Show the role, health and readiness problems of every cloud process.
     #[command(after_help = STATUS_EXAMPLES)]
     Status {
-        /// Seconds to wait for all processes to become ready.
-        #[arg(long, value_name = "SECONDS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=3_600))]
+        /// How long to wait for all processes to become ready.
+        #[arg(long = "wait", alias = "wait-s", value_name = "DURATION")]
+        #[arg(value_parser = duration::seconds_within(0..=3_600), default_value = "0s")]
         wait_s: u64,
         /// List every process. Otherwise a cloud of more than seven nodes has a row per node, and rows only for
         /// the processes with problems. JSON always lists every process.
@@ -226,7 +248,7 @@ enum Command {
     /// Manage projects, each with its own buckets, load balancers, networks and instances.
     #[command(subcommand, after_help = PROJECT_EXAMPLES)]
     Project(project::ProjectCommand),
-    /// List, drain, remove and promote nodes.
+    /// Manage nodes: their state, usage, maintenance and removal.
     #[command(subcommand, after_help = NODE_EXAMPLES)]
     Node(node::Command),
     /// Send a webhook or mail when a problem begins and ends.
@@ -262,7 +284,7 @@ enum Command {
     /// Migrate service records from ChainFire to FlareDB online.
     #[command(subcommand, after_help = MIGRATE_EXAMPLES)]
     Migrate(migrate::Command),
-    /// Manage contexts: saved endpoints and credentials.
+    /// Manage contexts: saved endpoints, credentials and projects.
     #[command(subcommand, after_help = CONTEXT_EXAMPLES)]
     Context(context::Command),
     /// Issue certificates and tokens with the cloud's own certificate authority.
@@ -310,10 +332,6 @@ impl Command {
 
 /// Runs the parsed command. [`crate::failure`] turns an error into a message and an exit code.
 pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
-    if cli.command.needs_node_list() {
-        // Best effort: if the refresh fails, the cached node list is used.
-        block_on(login::refresh(cli.context.as_deref())).ok();
-    }
     match cli.command {
         Command::Up(options) => photon_up::run(&options, servers),
         Command::Down(down) => Ok(report(down.run()?)?),
@@ -381,14 +399,14 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
             block_on(secret::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
         }
         Command::Pki(command) => pki::run(command),
-        Command::Completions { shell } => Ok(completions(shell, Cli::command())?),
-        Command::Man { folder: dir } => Ok(manual(&dir, Cli::command())?),
+        Command::Completions { shell } => Ok(completions(shell, convention::documented_command())?),
+        Command::Man { folder: dir } => Ok(manual(&dir, convention::documented_command())?),
         Command::Unit(event) => event.run(),
     }
 }
 
 /// Runs a command to completion on a new single-threaded runtime.
-fn block_on(future: impl Future<Output = Result<()>>) -> Result<()> {
+pub(crate) fn block_on(future: impl Future<Output = Result<()>>) -> Result<()> {
     // Boxed, so that the scheduler is compiled once for all commands.
     let future: futures::future::LocalBoxFuture<'_, Result<()>> = Box::pin(future);
     tokio::runtime::Builder::new_current_thread()
@@ -404,12 +422,12 @@ mod tests {
 
     #[test]
     fn clap_definition_is_valid() {
-        Cli::command().debug_assert();
+        convention::documented_command().debug_assert();
     }
 
     #[test]
     fn every_command_group_has_examples() {
-        let photon = Cli::command();
+        let photon = convention::documented_command();
         let groups = photon.get_subcommands().filter(|subcommand| subcommand.has_subcommands());
         for command in groups.chain([&photon]) {
             let examples = command.get_after_help().map(ToString::to_string).unwrap_or_default();
@@ -428,6 +446,6 @@ mod tests {
             assert!(command.get_about().is_some(), "{} has no description", command.get_name());
             command.get_subcommands().filter(|subcommand| subcommand.get_name() != "help").for_each(visit);
         }
-        visit(&Cli::command());
+        visit(&convention::documented_command());
     }
 }

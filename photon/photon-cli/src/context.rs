@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 pub(crate) use photon_client::context::{Context, load};
 use photon_runtime::{
     operator::{Contexts, Misuse},
@@ -15,6 +15,7 @@ use serde::Serialize;
 use crate::{
     outcome::report,
     output::{Output, Row, remark},
+    selection::{self, stored},
 };
 
 /// Subcommands for contexts.
@@ -55,6 +56,9 @@ pub(crate) struct SetArgs {
     token_file: PathBuf,
     #[command(flatten)]
     identity: Identity,
+    /// The project that the context selects, by name or ID. --all-projects selects none.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    project: Option<String>,
 }
 
 /// Arguments of `photon context update`.
@@ -72,6 +76,9 @@ pub(crate) struct UpdateArgs {
     token_file: Option<PathBuf>,
     #[command(flatten)]
     identity: Identity,
+    /// The project that the context selects, by name or ID. --all-projects selects none.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    project: Option<String>,
 }
 
 /// Service endpoints.
@@ -115,6 +122,8 @@ struct Identity {
 struct ContextRow<'a> {
     name: &'a str,
     current: bool,
+    /// A name or an ID.
+    selected_project: Option<String>,
     #[serde(flatten)]
     context: &'a Context,
 }
@@ -132,6 +141,7 @@ impl Row for ContextRow<'_> {
         "CHAINFIRE",
         "CA",
         "TOKEN FILE",
+        "PROJECT",
     ];
 
     fn cells(&self) -> Vec<String> {
@@ -147,6 +157,7 @@ impl Row for ContextRow<'_> {
             self.context.chainfire_endpoints.join(","),
             self.context.ca.display().to_string(),
             self.context.token_file.display().to_string(),
+            self.selected_project.clone().unwrap_or_default(),
         ]
     }
 }
@@ -156,20 +167,24 @@ pub(crate) fn run(command: Command, context_name: Option<&str>, output: Output) 
     let path = Contexts::path()?;
     let mut contexts = Contexts::read(&path)?;
     match command {
-        Command::Set(SetArgs { name, endpoints, ca, token_file, identity }) => {
+        Command::Set(SetArgs { name, endpoints, ca, token_file, identity, project }) => {
             let context = Context { ca, token_file, ..Context::default() };
             insert_context(&mut contexts, name.clone(), apply_overrides(context, endpoints, identity)?);
+            stored::write(&name, project.as_deref())?;
             contexts.current = Some(name);
         }
-        Command::Update(UpdateArgs { name, endpoints, ca, token_file, identity }) => {
+        Command::Update(UpdateArgs { name, endpoints, ca, token_file, identity, project }) => {
             let old = contexts.select(Some(&name))?.1.clone();
             let ca = ca.unwrap_or_else(|| old.ca.clone());
             let token_file = token_file.unwrap_or_else(|| old.token_file.clone());
             insert_context(
                 &mut contexts,
-                name,
+                name.clone(),
                 apply_overrides(Context { ca, token_file, ..old }, endpoints, identity)?,
             );
+            if project.is_some() || selection::is_all_projects() {
+                stored::write(&name, project.as_deref())?;
+            }
         }
         Command::Use { name } => {
             contexts.select(Some(&name))?;
@@ -178,12 +193,13 @@ pub(crate) fn run(command: Command, context_name: Option<&str>, output: Output) 
         Command::Delete { name } => {
             contexts.select(Some(&name))?;
             contexts.contexts.remove(&name);
+            stored::write(&name, None)?;
             contexts.current = contexts.current.filter(|current| *current != name);
         }
-        Command::List => return Ok(output.rows(&context_rows(&contexts).collect::<Vec<_>>())?),
+        Command::List => return Ok(output.rows(&context_rows(&contexts)?.collect::<Vec<_>>())?),
         Command::Show => {
             let (selected_name, _) = contexts.select(context_name)?;
-            let mut rows = context_rows(&contexts).filter(|row| row.name == selected_name);
+            let mut rows = context_rows(&contexts)?.filter(|row| row.name == selected_name);
             return Ok(rows.try_for_each(|row| output.row(&row))?);
         }
     }
@@ -226,10 +242,19 @@ fn insert_context(contexts: &mut Contexts, name: String, context: Context) {
     contexts.contexts.insert(name, context);
 }
 
-fn context_rows(contexts: &Contexts) -> impl Iterator<Item = ContextRow<'_>> {
-    contexts.contexts.iter().map(|(name, context)| ContextRow {
+fn context_rows(contexts: &Contexts) -> Result<impl Iterator<Item = ContextRow<'_>>> {
+    let mut projects = stored::read()?;
+    Ok(contexts.contexts.iter().map(move |(name, context)| ContextRow {
         name,
         current: contexts.current.as_deref() == Some(name),
+        selected_project: projects.remove(name),
         context,
-    })
+    }))
+}
+
+/// Returns the name of the given or current context, which must exist.
+pub(crate) fn name(given: Option<&str>) -> Result<String> {
+    let contexts = Contexts::read(&Contexts::path()?)?;
+    let (name, _) = contexts.select(given)?;
+    Ok(name.to_owned())
 }

@@ -23,7 +23,7 @@ use clap::Subcommand;
 
 use photon_runtime::output::Output;
 
-pub(crate) use self::dashes::escape_dash_values;
+pub(crate) use self::{dashes::escape_dash_values, domain::project_of_domain, zone::project_of_zone};
 use crate::connect::FlashDns;
 
 /// Subcommands for zones and records.

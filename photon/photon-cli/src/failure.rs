@@ -7,6 +7,8 @@ use photon_runtime::operator::Exit;
 pub(crate) use photon_runtime::operator::{Misuse, usage};
 use tonic::{Code, Status};
 
+use crate::selection::{self, hint};
+
 /// Some processes are not ready. Returned after the status table is printed, and exits with code 5.
 #[derive(Debug, thiserror::Error)]
 #[error("{not_ready} of {total} processes are not ready")]
@@ -15,18 +17,38 @@ pub(crate) struct Unhealthy {
     pub(crate) total: usize,
 }
 
-/// A command in a guest exited with this code. `photon` exits with the same code and prints nothing more.
+/// A program, such as one in a guest, exited with this code. `photon` exits with the same code and prints nothing more.
 #[derive(Debug, thiserror::Error)]
 #[error("it exited with {0}")]
-pub(crate) struct GuestExit(pub(crate) i32);
+pub(crate) struct ProgramExit(pub(crate) i32);
 
 /// Prints the whole chain of an error with what to do next, and picks the exit code.
 pub(crate) fn report(error: &anyhow::Error, is_dns_command: bool) -> ExitCode {
-    if let Some(GuestExit(code)) = find_cause(error) {
+    if let Some(ProgramExit(code)) = find_cause(error) {
         return u8::try_from(*code).unwrap_or(u8::MAX).into();
     }
     let exit = if find_cause::<Unhealthy>(error).is_some() { Exit::Unavailable } else { exit_code(error) };
-    photon_runtime::operator::report(error.as_ref(), next_step(error, is_dns_command), exit)
+    let next = next_step(error, is_dns_command).map(hint::qualify);
+    let qualified = selection::project().and_then(|_| qualify(error));
+    photon_runtime::operator::report(qualified.as_ref().unwrap_or(error).as_ref(), next.as_deref(), exit)
+}
+
+/// Copies an error's chain, with the selected project in each suggested command.
+fn qualify(error: &anyhow::Error) -> Option<anyhow::Error> {
+    let mut copy: Option<anyhow::Error> = None;
+    for cause in error.chain().rev() {
+        let status = cause.downcast_ref::<Status>();
+        let text = status.map_or_else(|| cause.to_string(), |status| status.message().to_owned());
+        let message = hint::qualify(&text);
+        copy = Some(match (status, copy) {
+            // A clone keeps the transport error, from which the status is described.
+            (Some(status), _) if message == text => status.clone().into(),
+            (Some(status), _) => Status::new(status.code(), message).into(),
+            (None, Some(source)) => source.context(message),
+            (None, None) => anyhow::Error::msg(message),
+        });
+    }
+    copy
 }
 
 fn next_step(error: &anyhow::Error, is_dns_command: bool) -> Option<&'static str> {
@@ -47,6 +69,7 @@ fn next_step(error: &anyhow::Error, is_dns_command: bool) -> Option<&'static str
         Code::Unknown => "the outcome is unknown: check before you retry",
         // Only `Aborted` means a concurrent change. Other conflicts carry their own advice.
         Code::Aborted => "it was changed concurrently: show it again, then decide",
+        Code::NotFound if status.message().starts_with("there is no project") => selection::origin()?,
         // Some errors already name the `photon` command to run.
         Code::NotFound if is_dns_command && !status.message().contains("photon ") => {
             "list them with: photon dns zone list"

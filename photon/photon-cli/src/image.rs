@@ -7,10 +7,7 @@ pub(crate) mod source;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use photon_runtime::{
-    operator::{NonInteractive, confirm},
-    output::Output,
-};
+use photon_runtime::{operator::NonInteractive, output::Output};
 use plasmavmc_proto::v1::{
     CaptureImageRequest, DeleteImageRequest, GetImageRequest, Image as ProtoImage, ListImagesRequest,
 };
@@ -19,7 +16,9 @@ use self::row::ImageRow;
 use crate::{
     connect::PlasmaVmc,
     outcome::report,
-    service::{ProjectScope, collect_pages, names::Names},
+    question::confirm,
+    selection,
+    service::{collect_pages, names::Names},
     vm::{Session, check_response, details, parse::ExpectedVersion, transfer},
 };
 
@@ -34,8 +33,6 @@ const IMPORT_EXAMPLES: &str = "Examples:
 /// Subcommands for images.
 #[derive(Debug, Args)]
 pub(crate) struct Image {
-    #[command(flatten)]
-    owner: ProjectScope,
     #[command(subcommand)]
     command: Command,
 }
@@ -80,13 +77,19 @@ enum Command {
 /// Runs a `photon image` subcommand.
 pub(crate) async fn run(image: Image, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
     let client = PlasmaVmc::connect(context, timeout_s)?;
-    let session = Session { client, project: image.owner.project, output };
+    let session = Session::new(client, output);
     match image.command {
         Command::Import(args) => import::run(args, &session).await,
         Command::Catalog(command) => catalog::run(command, &session).await,
         Command::List => {
-            let images = list_images(&session.project, &session).await?.into_iter();
-            Ok(output.rows(&images.map(ImageRow::from).collect::<Vec<_>>())?)
+            let mut images = list_images(&session.project, &session).await?;
+            // A request that names a project omits the public images of others.
+            if selection::is_implicit() {
+                let mut public = list_images("", &session).await?;
+                public.retain(|image| image.is_public && images.iter().all(|own| own.id != image.id));
+                images.extend(public);
+            }
+            session.print_list(&images.into_iter().map(ImageRow::from).collect::<Vec<_>>()).await
         }
         Command::Show { image } => show(&image, &session).await,
         Command::Capture { instance, name, description } => {

@@ -21,7 +21,7 @@ mod logs;
 mod member;
 mod member_stats;
 mod names;
-mod node;
+pub(crate) mod node;
 mod parse;
 mod policy;
 mod pool;
@@ -42,7 +42,7 @@ use tonic::{Response, Status};
 
 use crate::{
     connect::FiberLb,
-    service::{self, NotApplied, ProjectScope, change, collect_pages, name_or_id, partial_success_note},
+    service::{self, NotApplied, change, collect_pages, name_or_id, partial_success_note},
     vm::usage::HistoryOptions,
 };
 
@@ -77,13 +77,13 @@ const LISTENER_EXAMPLES: &str = "Examples:
   photon lb listener create web 443 --pool web --protocol https --certificate web
   photon lb listener create web 8088 --protocol prometheus
   photon lb listener list web
-  photon lb listener update web-8080 --timeout-member-data-ms 300000
+  photon lb listener update web-8080 --timeout-member-data 5m
   photon lb listener update web-443 --client-authentication mandatory --client-ca people
   photon lb listener delete web-8080";
 
 const POOL_EXAMPLES: &str = "Examples:
   photon lb pool create web next --member 10.0.0.8:8080 --check http:/health
-  photon lb pool update web --check-interval-ms 2000 --check-fall 2
+  photon lb pool update web --check-interval 2s --check-fall 2
   photon lb pool update web --tls-ca servers --tls-server-name web.example.org
   photon lb pool list web";
 
@@ -119,10 +119,6 @@ const ACME_EXAMPLES: &str = "Examples:
   photon lb acme enable --directory https://ca.example/acme/directory --roots root.pem
   photon lb acme show";
 
-const NODE_EXAMPLES: &str = "Examples:
-  photon lb node list
-  photon lb node remove host-3";
-
 const MEMBER_EXAMPLES: &str = "Examples:
   photon lb member add web 10.0.0.7:8080
   photon lb member add web instance:web-3:80 port:web-4:80 10.0.0.7:80@shop group:web:80
@@ -134,8 +130,6 @@ const MEMBER_EXAMPLES: &str = "Examples:
 /// Subcommands for load balancing.
 #[derive(Debug, Args)]
 pub(crate) struct Lb {
-    #[command(flatten)]
-    owner: ProjectScope,
     #[command(subcommand)]
     command: Command,
 }
@@ -205,8 +199,8 @@ enum Command {
     /// Manage pools of virtual IPs that fail over between nodes.
     #[command(subcommand, after_help = ADDRESS_POOL_EXAMPLES)]
     AddressPool(address_pool::AddressPoolCommand),
-    /// List load balancer nodes, or remove a lost one.
-    #[command(subcommand, alias = "machine", after_help = NODE_EXAMPLES)]
+    /// The released form of `photon node`.
+    #[command(subcommand, alias = "machine", hide = true)]
     Node(node::NodeCommand),
 }
 
@@ -215,8 +209,7 @@ type Session = service::Session<FiberLb>;
 
 /// Runs a `photon lb` subcommand.
 pub(crate) async fn run(lb: Lb, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
-    let session =
-        Session { client: FiberLb::connect(context, timeout_s)?, project: lb.owner.project, output };
+    let session = Session::new(FiberLb::connect(context, timeout_s)?, output);
     match lb.command {
         Command::Create(args) => balancer::create(args, &session).await,
         Command::List => balancer::list(&session).await,

@@ -4,18 +4,20 @@
 //! data as JSON. An error states what failed, why, and what to do next. The exit code identifies its kind: 64
 //! usage, 1 failure, 3 not found, 4 conflict, 5 unavailable.
 //!
-//! [`cli`] defines the top-level commands, and each service has its own module.
+//! [`cli`] defines the top-level commands, and each service has its own module. [`convention`] has the rules
+//! that all commands share, and [`selection`] decides their project.
 
-mod aliases;
 mod audit;
 mod cli;
 mod cluster;
 mod console;
 mod context;
+mod convention;
 mod dns;
 mod doctor;
 mod failure;
 mod image;
+mod invocation;
 mod lb;
 mod login;
 mod migrate;
@@ -24,37 +26,71 @@ mod node;
 mod notify;
 mod pki;
 mod project;
+mod question;
 #[cfg(test)]
 mod reference;
 mod route;
 mod secret;
+mod selection;
 mod service;
 mod status;
 mod storage;
+mod terminal;
 mod token;
 mod user;
 mod vm;
 
-use std::process::ExitCode;
+use std::{ffi::OsString, process::ExitCode};
 
-use clap::{CommandFactory as _, FromArgMatches as _};
+use anyhow::Result;
+use clap::FromArgMatches as _;
 use photon_client::{connect, outcome, timestamp};
 use photon_runtime::output;
 pub use photon_up::Servers;
 
+use crate::{
+    cli::Cli,
+    invocation::Invocation,
+    selection::{each_project, guard},
+};
+
 /// The entry point of `photon`. `servers` specifies where to find the server programs.
 #[must_use]
 pub fn main(servers: Servers) -> ExitCode {
-    let command = aliases::add(cli::Cli::command());
+    let mut command = convention::command();
     let args = dns::escape_dash_values(std::env::args_os());
-    let matches = command.try_get_matches_from(args).inspect(login::session::note_project);
-    let cli = match matches.and_then(|matches| cli::Cli::from_arg_matches(&matches)) {
+    let matches = match command.try_get_matches_from_mut(&args) {
+        Ok(matches) => matches,
+        Err(error) => return failure::usage(&error),
+    };
+    let cli = match Cli::from_arg_matches(&matches) {
         Ok(cli) => cli,
         Err(error) => return failure::usage(&error),
     };
+    let invocation = Invocation::new(&command, &matches);
     let is_dns_command = cli.is_dns_command();
-    match outcome::run_with_format(cli.output, || cli::run(cli, servers)) {
+    match outcome::run_with_format(cli.output, || run(cli, &invocation, &args, servers)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => failure::report(&error, is_dns_command),
     }
+}
+
+/// Applies the rules that all commands share, and then runs the command.
+fn run(cli: Cli, invocation: &Invocation<'_>, args: &[OsString], servers: Servers) -> Result<()> {
+    convention::duration::require_units(invocation, args)?;
+    selection::select(&cli, invocation)?;
+    cli.refresh_node_list();
+    if selection::applies() {
+        let mut is_listed = false;
+        cli::block_on(async {
+            guard::check(&cli, invocation).await?;
+            is_listed = each_project::list_if_needed(&cli, invocation, args).await?;
+            Ok(())
+        })?;
+        if is_listed {
+            return Ok(());
+        }
+    }
+    question::ask_for(invocation)?;
+    cli::run(cli, servers)
 }

@@ -5,6 +5,7 @@
 
 mod browser;
 pub(crate) mod password;
+mod project;
 pub(crate) mod session;
 
 use std::{
@@ -43,6 +44,7 @@ use crate::{
     context::{self, Context},
     failure::Misuse,
     outcome::report,
+    selection::stored,
 };
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
@@ -59,14 +61,15 @@ pub(crate) const EXAMPLES: &str = "Examples:
   photon login 10.0.0.1 --ca-sha256 HEX --oidc
   photon login --oidc
   photon login --project shop
+  photon login --all-projects
 
 `photon user create`, `photon oidc show` and `photon token create --login` print the whole command. Without voters, it
-applies to the current context. A session also takes its project from --project or PHOTON_PROJECT of each command.";
+applies to the current context. A login ends the session that it replaces.";
 
 /// Arguments of `photon login`.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("credential")))]
-#[command(group(ArgGroup::new("action").args(["token", "user", "oidc", "project", "print"]).required(true).multiple(true)))]
+#[command(group(ArgGroup::new("action").args(["token", "user", "oidc", "project", "all_projects", "print"]).required(true).multiple(true)))]
 pub(crate) struct Login {
     /// Comma-separated addresses or host names of voters.
     #[arg(value_delimiter = ',', requires_all = ["ca_sha256", "credential"])]
@@ -75,7 +78,7 @@ pub(crate) struct Login {
     #[arg(long, value_name = "HEX", value_parser = sha256, requires = "voters")]
     ca_sha256: Option<[u8; 32]>,
     /// Token; - reads stdin, which keeps it out of the shell history.
-    #[arg(long, group = "credential", conflicts_with = "project")]
+    #[arg(long, group = "credential")]
     token: Option<Secret>,
     /// Log in as this user. The password is read from the terminal or stdin.
     #[arg(long, value_name = "NAME", group = "credential")]
@@ -86,9 +89,12 @@ pub(crate) struct Login {
     /// The provider redirects the browser to `http://127.0.0.1:PORT/`.
     #[arg(long, value_name = "PORT", default_value_t = 7281, requires = "oidc")]
     callback_port: u16,
-    /// The project in which the user works by default. Alone, it changes that of the current session.
+    /// The context's project. Alone, it changes that of the current context.
     #[arg(long, value_name = "NAME")]
     project: Option<String>,
+    /// Let the context select no project. A member's context always has one.
+    #[arg(long)]
+    all_projects: bool,
     /// Context name.
     #[arg(long, default_value = DEFAULT_NAME, value_parser = name)]
     name: String,
@@ -170,9 +176,11 @@ pub(crate) async fn run(login: Login, current: Option<&str>, timeout_s: u64) -> 
     }
     let oidc = login.oidc.then_some(Method::Oidc { callback_port: login.callback_port });
     let method = login.user.map(|user| Method::Password { user }).or(oidc);
-    let project = login.project.as_deref();
+    let select_project = async |name: &str| {
+        project::select(name, login.project.as_deref(), login.all_projects, timeout_s).await
+    };
     if method.is_none() && login.token.is_none() {
-        return Ok(report(&session::select_project(&context::load(current)?, project, timeout).await?)?);
+        return Ok(report(&select_project(&context::name(current)?).await?)?);
     }
     let destination = match login.ca_sha256 {
         Some(ca_hash) => Destination { name: login.name, voters: login.voters, ca_hash },
@@ -190,10 +198,17 @@ pub(crate) async fn run(login: Login, current: Option<&str>, timeout_s: u64) -> 
         (None, token) if token.expose() == "-" => io::read_to_string(io::stdin())?,
         (None, token) => token.expose().to_owned(),
     };
-    let context = save_context(&destination, &token, timeout_s).await?;
+    let contact = contact_any(&destination.voters, CaPin(destination.ca_hash), token.trim(), timeout_s).await;
+    let contact = contact.context("you are not logged in")?;
+    let context = save_context(&destination, &token, contact.clone())?;
+    let digest = token.trim().parse::<Token>()?.sha256_hex();
+    if let Some(replaced) = previous_session.filter(|session| session.sha256_hex() != digest) {
+        session::end_replaced(replaced, &contact.host, contact.ca, timeout).await;
+    }
     report(&format!("logged in; the current context is {}", destination.name))?;
-    if session::read(&context).is_some() {
-        report(&session::select_project(&context, project, timeout).await?)?;
+    let has_project = login.project.is_some() || stored::of_context(Some(&destination.name))?.is_some();
+    if has_project || session::read(&context).is_some() {
+        report(&select_project(&destination.name).await?)?;
     }
     Ok(())
 }
@@ -211,11 +226,10 @@ fn replaced_context(Destination { name, ca_hash, .. }: &Destination) -> Result<O
     Ok(old)
 }
 
-/// Writes the context and makes it the current one, once a voter has accepted the token.
-async fn save_context(login: &Destination, token: &str, timeout_s: u64) -> Result<Context> {
+/// Writes the context and makes it the current one.
+fn save_context(login: &Destination, token: &str, contact: Contact) -> Result<Context> {
     let path = Contexts::path()?;
-    let contact = contact_any(&login.voters, CaPin(login.ca_hash), token.trim(), timeout_s).await;
-    let Contact { host, address, ca, response } = contact.context("you are not logged in")?;
+    let Contact { host, address, ca, response } = contact;
     let ListNodesResponse { nodes, is_operator } = response;
     // A node's own address also works while DNS is down, which this cloud may be serving.
     let is_forwarded = nodes.iter().all(|node| node.address != address.to_string());
@@ -263,6 +277,7 @@ fn url(host: &str, port: u16) -> String {
 }
 
 /// A voter that has accepted the token.
+#[derive(Clone)]
 struct Contact {
     /// The name or address for which its certificate is valid.
     host: String,
@@ -364,7 +379,7 @@ fn write_roster(context: &Context, nodes: Vec<Node>) -> Result<()> {
     write_atomically(&context.ca.with_file_name(ROSTER), &roster.text())
 }
 
-fn write_atomically(path: &Path, text: &str) -> Result<()> {
+pub(crate) fn write_atomically(path: &Path, text: &str) -> Result<()> {
     let result = WholeFile::create(path).and_then(|atomic_file| {
         atomic_file.file()?.write_all(text.as_bytes()).and_then(|()| atomic_file.finish())
     });

@@ -16,7 +16,7 @@ mod forward;
 mod graph;
 mod group;
 mod network;
-mod node;
+pub(crate) mod node;
 mod parse;
 mod plug;
 mod port;
@@ -36,8 +36,8 @@ use tonic::{Response, Status};
 use crate::{
     connect::{FiberLb, PrismNet},
     service::{
-        self, NotApplied, ProjectScope, addresses, change, collect_pages, duration::parse_duration,
-        name_or_id, names, partial_success_note,
+        self, NotApplied, addresses, change, collect_pages, duration::parse_duration, name_or_id, names,
+        partial_success_note,
     },
 };
 
@@ -81,6 +81,7 @@ const GROUP_EXAMPLES: &str = "Examples:
   photon net group allow web udp:53 --to addresses:office
   photon net group allow web icmp:8 icmpv6:128
   photon net group show web
+  photon net group disallow web tcp:80 --from hosts
   photon net group disallow 0198c0de-5ca1-7ab1-9e00-0123456789ab";
 
 const ADDRESS_GROUP_EXAMPLES: &str = "Examples:
@@ -102,17 +103,13 @@ const FLOATING_IP_EXAMPLES: &str = "Examples:
   photon net floating-ip create --external office
   photon net floating-ip move 192.0.2.10 web-2
   photon net floating-ip list
-  photon net floating-ip release 192.0.2.10";
-
-const NODE_EXAMPLES: &str = "Examples:
-  photon net node list
-  photon net node remove host-3";
+  photon net floating-ip delete 192.0.2.10";
 
 const WHY_EXAMPLES: &str = "Examples:
   photon net why web-1 db-1 5432
   photon net why web-1 198.51.100.7 udp:53
   photon net why 198.51.100.7 web-1 443
-  photon net why host web-1 22
+  photon net why hosts web-1 22
   photon net why lb:shop web-1 80
   photon net why web-1 10.0.0.1 icmp";
 
@@ -132,8 +129,6 @@ const GRAPH_EXAMPLES: &str = "Examples:
 /// Subcommands for networks.
 #[derive(Debug, Args)]
 pub(crate) struct Net {
-    #[command(flatten)]
-    owner: ProjectScope,
     #[command(subcommand)]
     command: Command,
 }
@@ -205,8 +200,8 @@ enum Command {
     /// Encrypt guest traffic between nodes with WireGuard. Operators only.
     #[command(subcommand, after_help = encryption::EXAMPLES)]
     Encryption(encryption::Command),
-    /// List network nodes, or remove a lost one.
-    #[command(subcommand, alias = "machine", after_help = NODE_EXAMPLES)]
+    /// The released form of `photon node`.
+    #[command(subcommand, alias = "machine", hide = true)]
     Node(node::NodeCommand),
 }
 
@@ -215,8 +210,7 @@ type Session = service::Session<PrismNet>;
 
 /// Runs a `photon net` subcommand.
 pub(crate) async fn run(net: Net, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
-    let session =
-        Session { client: PrismNet::connect(context, timeout_s)?, project: net.owner.project, output };
+    let session = Session::new(PrismNet::connect(context, timeout_s)?, output);
     match net.command {
         Command::Create(args) => network::create(args, &session).await,
         Command::List => network::list(&session).await,

@@ -2,13 +2,20 @@
 
 mod list;
 mod operation;
+mod service;
 
 use anyhow::Result;
 use clap::Subcommand;
 use photon_client::operations::nodes::{Operation, not_found};
 use photon_runtime::operator::{NonInteractive, confirm};
 
-use crate::{context, output::Output, route::Route};
+use self::service::{Service, Services};
+use crate::{
+    context,
+    output::Output,
+    route::Route,
+    vm::node::{ComputeCommand, NodeCommand},
+};
 
 /// Subcommands for nodes. All but `recover` need a running cloud.
 #[derive(Debug, Subcommand)]
@@ -23,7 +30,13 @@ pub(crate) enum Command {
 #[derive(Debug, Subcommand)]
 pub(crate) enum OnlineCommand {
     /// List nodes.
-    List,
+    List {
+        /// Show the nodes as one service sees them.
+        #[arg(long, value_enum)]
+        service: Option<Service>,
+    },
+    #[command(flatten)]
+    Compute(ComputeCommand),
     /// Prepare a node for temporary shutdown: check quorum and objects, migrate its instances and cordon it.
     Maintenance {
         /// Node name or number.
@@ -39,6 +52,9 @@ pub(crate) enum OnlineCommand {
         /// Return the node to service.
         #[arg(long)]
         cancel: bool,
+        /// Move only instances and volumes. `photon node uncordon` returns the node to service.
+        #[arg(long, conflicts_with = "cancel")]
+        instances_only: bool,
     },
     /// Promote a standby node to a FlareDB and ChainFire voter (at most five voters).
     Promote {
@@ -50,6 +66,9 @@ pub(crate) enum OnlineCommand {
     Remove {
         /// Node name or number.
         node: String,
+        /// Only make this service forget a permanently lost node, given by name.
+        #[arg(long, value_enum)]
+        service: Option<Service>,
         /// Skip confirmation.
         #[arg(long)]
         yes: bool,
@@ -64,12 +83,21 @@ pub(crate) async fn run(
     timeout_s: u64,
 ) -> Result<()> {
     let context = context::load(context)?;
+    let services = Services { context: &context, output, timeout_s };
     let (node, operation) = match command {
-        OnlineCommand::List => return list::run(&context, output, timeout_s).await,
+        OnlineCommand::List { service: Some(service) } => return services.list(service).await,
+        OnlineCommand::Compute(command) => return services.vm(NodeCommand::Compute(command)).await,
+        OnlineCommand::Drain { node, instances_only: true, .. } => {
+            return services.vm(NodeCommand::Drain { node }).await;
+        }
+        OnlineCommand::Remove { node, service: Some(service), yes } => {
+            return services.remove(service, node, yes).await;
+        }
+        OnlineCommand::List { service: None } => return list::run(&context, output, timeout_s).await,
         OnlineCommand::Maintenance { node, cancel } => (node, Operation::Maintenance { cancel }),
-        OnlineCommand::Drain { node, cancel } => (node, Operation::Drain { cancel }),
+        OnlineCommand::Drain { node, cancel, .. } => (node, Operation::Drain { cancel }),
         OnlineCommand::Promote { node } => (node, Operation::Promote),
-        OnlineCommand::Remove { node, yes } => {
+        OnlineCommand::Remove { node, service: None, yes } => {
             let nodes = list::list_nodes(&Route::select(context.clone(), timeout_s).await?).await?;
             let found =
                 nodes.into_iter().find(|other| other.name == node || other.number.to_string() == node);

@@ -30,7 +30,7 @@ use photon_runtime::{
     read_text,
 };
 
-use crate::{failure::Misuse, outcome::report};
+use crate::{convention::duration, failure::Misuse, outcome::report};
 
 /// Subcommands for the certificate authority.
 #[derive(Debug, Subcommand)]
@@ -57,8 +57,9 @@ pub(crate) struct Init {
     /// Cloud name, included in every certificate.
     #[arg(long, value_name = "NAME", value_parser = parse_name)]
     cluster: String,
-    /// CA validity in days.
-    #[arg(long, default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=3_653))]
+    /// CA validity.
+    #[arg(long = "expires-in", alias = "days", value_name = "DURATION")]
+    #[arg(value_parser = duration::days_within(1..=3_653), default_value = "3650d")]
     days: u32,
 }
 
@@ -80,8 +81,9 @@ pub(crate) struct Issue {
     /// Issue to this ChainFire user instead of a service.
     #[arg(long, value_name = "NAME", value_parser = parse_name, conflicts_with_all = ["service", "node", "addresses"])]
     user: Option<String>,
-    /// Certificate validity in days.
-    #[arg(long, default_value_t = 825, value_parser = clap::value_parser!(u32).range(1..=3_653))]
+    /// Certificate validity.
+    #[arg(long = "expires-in", alias = "days", value_name = "DURATION")]
+    #[arg(value_parser = duration::days_within(1..=3_653), default_value = "825d")]
     days: u32,
 }
 

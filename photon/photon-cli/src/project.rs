@@ -19,6 +19,7 @@ use crate::{
     outcome::report,
     output::{Output, Row},
     route::{Route, full_as_conflict},
+    selection,
     user::Voter,
 };
 
@@ -34,7 +35,8 @@ pub(crate) enum ProjectCommand {
     List,
     /// Show a project's usage and quotas.
     Show {
-        /// Project name or ID. Default: your project; for operators, `default`.
+        /// Project name or ID. Default: the selected project, else yours; for operators, `default`.
+        #[arg(id = "subject", value_name = "PROJECT")]
         project: Option<String>,
     },
     /// Set a project's quotas and budgets; see `photon project show`. Existing resources over quota are kept.
@@ -43,6 +45,7 @@ pub(crate) enum ProjectCommand {
     /// balancers, networks, routers, floating IPs, instances, volumes, images, instance backups or DNS zones.
     Delete {
         /// Project name or ID.
+        #[arg(id = "subject", value_name = "PROJECT")]
         project: String,
         /// Skip confirmation.
         #[arg(long)]
@@ -51,6 +54,7 @@ pub(crate) enum ProjectCommand {
     /// Rename a project. Its ID and account number do not change.
     Rename {
         /// Project name or ID.
+        #[arg(id = "subject", value_name = "PROJECT")]
         project: String,
         /// The new name.
         name: String,
@@ -100,7 +104,13 @@ pub(crate) async fn run(
             Ok(output.row(&ProjectRow::from(renamed))?)
         }
         ProjectCommand::Show { project } => {
-            limits::show(&project.unwrap_or_default(), &context, timeout_s, output).await
+            limits::show(
+                &project.or_else(selection::project).unwrap_or_default(),
+                &context,
+                timeout_s,
+                output,
+            )
+            .await
         }
         ProjectCommand::Limit(limit) => limits::limit(*limit, &context, timeout_s, output).await,
         ProjectCommand::Delete { project, yes } => Ok(report(&delete(&route().await?, project, yes).await?)?),

@@ -2,16 +2,16 @@
 
 use std::{env, fmt::Write as _, fs};
 
-use clap::{Command, CommandFactory as _};
+use clap::Command;
 
-use crate::cli::Cli;
+use crate::convention;
 
 const PAGE: &str = "../../docs/reference/commands.md";
 const HEADER: &str = "# Commands
 
 <!-- Generated: UPDATE_EXPECT=1 cargo xtask test --filter photon-cli::reference -->
 
-Add `--help` to a command for its arguments and options. See also the [common options and exit codes](cli.md).
+Add `--help` to a command for its arguments and options. See also the [conventions and exit codes](cli.md).
 
 | command | description |
 | --- | --- |
@@ -30,7 +30,7 @@ fn add_rows(page: &mut String, path: &str, command: &Command) {
 #[test]
 fn page_lists_every_command() {
     let mut page = HEADER.to_owned();
-    add_rows(&mut page, "photon", &Cli::command());
+    add_rows(&mut page, "photon", &convention::command());
     if env::var_os("UPDATE_EXPECT").is_some() {
         fs::write(PAGE, &page).unwrap();
     }

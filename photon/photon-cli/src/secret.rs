@@ -23,6 +23,8 @@ use tonic::Code;
 use crate::{
     connect::AuthChannel,
     context::{self, Context},
+    convention::duration,
+    convention::json,
     failure::Misuse,
     outcome::report,
     output::{Output, Row, remark},
@@ -67,7 +69,8 @@ pub(crate) struct Replace {
     #[arg(long)]
     yes: bool,
     /// How long to wait for each secret. The cloud continues afterwards.
-    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+    #[arg(long = "wait", alias = "wait-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u64>, default_value = "5m")]
     wait_s: u64,
 }
 
@@ -108,6 +111,7 @@ impl Row for SecretRow {
 
 #[derive(Debug, Serialize)]
 struct ExposedRow {
+    #[serde(flatten, serialize_with = "json::project_name")]
     project: String,
     kind: String,
     name: String,

@@ -11,7 +11,6 @@ pub(crate) mod names;
 use std::{cell::RefCell, time::Duration};
 
 use anyhow::{Context as _, Result};
-use clap::Args;
 pub(crate) use photon_client::{
     duration,
     failure::NotApplied,
@@ -23,6 +22,11 @@ use tokio::time::timeout;
 use tonic::{Request, Status};
 
 use self::change::Wait;
+use crate::selection::{
+    self, hint,
+    list::{self, ProjectRow},
+    lookup::FindProject,
+};
 
 /// How long the server waits in each poll before it reports the lagging nodes. Shorter than any request
 /// deadline.
@@ -45,31 +49,27 @@ pub(crate) trait VersionedService: Service {
     async fn lagging_nodes(&self, version: u64, wait_ms: u32) -> Result<Vec<String>, Status>;
 }
 
-/// Project scope of a command.
-#[derive(Debug, Args)]
-pub(crate) struct ProjectScope {
-    /// Project name or ID. Default: your project; for operators, `default`, or all projects when listing.
-    #[arg(
-        long,
-        global = true,
-        value_name = "NAME",
-        default_value = "",
-        hide_default_value = true,
-        display_order = 900
-    )]
-    pub(crate) project: String,
-}
-
 /// The client and options shared by all commands of a service.
 #[derive(Debug)]
 pub(crate) struct Session<S> {
     pub(crate) client: S,
-    /// The value of `--project`. If it is empty, the server applies its default.
+    /// The selected project. If it is empty, the server applies its default.
     pub(crate) project: String,
     pub(crate) output: Output,
 }
 
+impl<S: FindProject> Session<S> {
+    /// Prints a list that may span projects.
+    pub(crate) async fn print_list(&self, rows: &[impl ProjectRow]) -> Result<()> {
+        list::print(rows, &self.client, self.output).await
+    }
+}
+
 impl<S: Service> Session<S> {
+    pub(crate) fn new(client: S, output: Output) -> Self {
+        Self { client, project: selection::project().unwrap_or_default(), output }
+    }
+
     /// Wraps `message` in a request with this command's deadline.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         self.client.request(message)
@@ -81,7 +81,7 @@ impl<S: Service> Session<S> {
 
     /// Formats a follow-up command of this service, for use in a hint.
     pub(crate) fn command(&self, args: &[&str]) -> String {
-        S::TRANSLATION.command(&self.project, args)
+        S::TRANSLATION.command(&hint::project(), args)
     }
 }
 
@@ -101,7 +101,7 @@ impl<S: VersionedService> Session<S> {
             let names = lagging.borrow().join(", ");
             Err(NotApplied(format!(
                 "the change is made, but after {seconds} s these nodes have not applied it: {names}. `photon status` \
-                 shows which processes are down. To forget a node that is gone for good: photon {} node remove NAME",
+                 shows which processes are down. To forget a node that is gone for good: photon node remove NAME --service {}",
                 S::TRANSLATION.subcommand
             ))
             .into())

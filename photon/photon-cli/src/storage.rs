@@ -29,8 +29,9 @@ use lightningstor_client::S3Error;
 pub(crate) use photon_client::storage::{Progress, open, progress, secrets, upload};
 use photon_runtime::{operator::Misuse, output::Output, read_text};
 
-use crate::{connect::LightningStor, service::ProjectScope};
+use crate::{connect::LightningStor, selection};
 
+pub(crate) use self::{key::project_of_key, usage::project_of_bucket};
 pub(crate) use photon_client::size::parse_size;
 
 const BUCKET_EXAMPLES: &str = "Examples:
@@ -65,13 +66,11 @@ const POLICY_EXAMPLES: &str = "Examples:
 const QUOTA_EXAMPLES: &str = "Examples:
   photon storage quota set backups --size 100GiB
   photon storage quota set backups --size 1.5TiB --objects 1000000
-  photon storage quota remove backups";
+  photon storage quota delete backups";
 
 /// Subcommands for object storage.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Storage {
-    #[command(flatten)]
-    owner: ProjectScope,
     #[command(subcommand)]
     command: StorageCommand,
 }
@@ -128,12 +127,12 @@ pub(crate) enum StorageCommand {
 
 /// Runs a `photon storage` subcommand.
 pub(crate) async fn run(
-    Storage { owner, command }: Storage,
+    Storage { command }: Storage,
     context: Option<&str>,
     output: Output,
     timeout_s: u64,
 ) -> Result<()> {
-    if !owner.project.is_empty()
+    if selection::project().is_some()
         && matches!(
             command,
             StorageCommand::Status
@@ -146,7 +145,7 @@ pub(crate) async fn run(
         return Err(Misuse("this command applies to all projects; leave out --project".to_owned()).into());
     }
     let mut client = LightningStor::connect(context, timeout_s)?;
-    client.project = owner.project;
+    client.project = selection::project().unwrap_or_default();
     match command {
         StorageCommand::Key(command) => key::run(command, &client, output).await,
         StorageCommand::Status => placement::show_status(&client, output).await,

@@ -18,11 +18,13 @@ use serde::Serialize;
 
 use crate::{
     context::{self, Context},
+    convention::json,
     failure::Misuse,
     outcome::report,
     output::{Output, Row, line, remark},
     project,
     route::{Route, full_as_conflict},
+    selection::{self, lookup::Project},
     service::{collect_pages, duration::parse_duration},
     user::{Voter, known_time, time_or},
 };
@@ -55,7 +57,7 @@ pub(crate) struct Create {
     /// Token name; identifies its owner in logs.
     #[arg(required_unless_present = "join")]
     name: Option<String>,
-    /// Project name or ID. Default: the `default` project.
+    /// Project name or ID. Default: the selected project, else `default`.
     #[arg(long, value_name = "NAME")]
     project: Option<String>,
     /// Role to grant.
@@ -67,8 +69,8 @@ pub(crate) struct Create {
     /// Print a login command for another computer instead of the bare token.
     #[arg(long, conflicts_with = "join")]
     login: bool,
-    /// Let the token expire after this time, such as 12h or 90d. Default: never.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "join")]
+    /// Let the token expire after this time, such as 12h or 90d. Default: never, or 1h for a join token.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     expires_in: Option<Duration>,
     #[command(flatten)]
     ticket: join::JoinTokenOptions,
@@ -100,6 +102,7 @@ struct CreatedToken {
     name: String,
     role: &'static str,
     /// The project's id.
+    #[serde(flatten, serialize_with = "json::project_id")]
     project: Option<String>,
     token: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -111,6 +114,7 @@ struct TokenRow {
     name: String,
     role: String,
     /// The project's id.
+    #[serde(flatten, serialize_with = "json::project_id")]
     project: Option<String>,
     project_name: Option<String>,
     created_unix_ms: u64,
@@ -195,7 +199,8 @@ async fn revoke(route: &Route, name: &str) -> Result<()> {
 async fn create(args: Create, context: &Context, output: Output, timeout_s: u64) -> Result<()> {
     let Create { name, project, role, join, login, expires_in, ticket } = args;
     if join {
-        return join::create(&ticket, &Route::select(context.clone(), timeout_s).await?, output).await;
+        return join::create(&ticket, expires_in, &Route::select(context.clone(), timeout_s).await?, output)
+            .await;
     }
     let (Some(name), Some(role)) = (name, role) else {
         return Err(Misuse("give a name and --role, or --join".to_owned()).into());
@@ -210,6 +215,7 @@ async fn create(args: Create, context: &Context, output: Output, timeout_s: u64)
         Some(_) => Route::Api(Voter::connect(context.clone(), timeout_s)?),
         None => Route::select(context.clone(), timeout_s).await?,
     };
+    let project = project.or_else(selection::project);
     let project = match role {
         Role::Admin => None,
         _ => Some(project_id(&route, project.as_deref().unwrap_or(DEFAULT_PROJECT)).await?),
@@ -284,6 +290,10 @@ fn setup_hint(name: &str, context: &Context) -> String {
 }
 
 async fn list(route: &Route) -> Result<Vec<TokenRow>> {
+    if let Some(project) = selection::project() {
+        // An unknown project is an error, not an empty list.
+        project_id(route, &project).await?;
+    }
     let tokens = list_details(route).await?;
     // An older voter cannot list join tokens.
     if let Ok(count @ 1..) = join::list(route).await.map(|tokens| tokens.len()) {
@@ -291,6 +301,10 @@ async fn list(route: &Route) -> Result<Vec<TokenRow>> {
     }
     let names = project::list(route).await?.into_iter().map(|project| (project.id, project.name)).collect();
     let mut rows: Vec<_> = tokens.into_iter().map(|token| TokenRow::new(token, &names)).collect();
+    rows.retain(|row| {
+        let id = row.project.as_deref().unwrap_or_default();
+        selection::includes(id, row.project_name.as_deref().unwrap_or_default())
+    });
     rows.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(rows)
 }
@@ -321,4 +335,17 @@ async fn list_details(route: &Route) -> Result<Vec<TokenDetails>> {
                 .collect())
         }
     }
+}
+
+pub(crate) async fn project_of_token(
+    context: Context,
+    name: &str,
+    timeout_s: u64,
+) -> Result<Option<Project>> {
+    let route = Route::select(context, timeout_s).await?;
+    let token = list_details(&route).await?.into_iter().find(|token| token.name == name);
+    let Some(token) = token else { return Ok(None) };
+    let project = project::list(&route).await?.into_iter().find(|project| project.id == token.project_id);
+    let name = project.map(|project| project.name).unwrap_or_default();
+    Ok(Some(Project { id: token.project_id, name }))
 }

@@ -17,7 +17,7 @@ mod launch;
 mod lifecycle;
 mod migration;
 mod network;
-mod node;
+pub(crate) mod node;
 mod operation;
 mod orphan;
 pub(crate) mod parse;
@@ -45,9 +45,7 @@ use tonic::{Response, Status};
 use crate::{
     connect::{FiberLb, PlasmaVmc, PrismNet},
     lb::forward,
-    service::{
-        self, NotApplied, ProjectScope, change, collect_pages, duration::parse_duration, name_or_id, names,
-    },
+    service::{self, NotApplied, change, collect_pages, duration::parse_duration, name_or_id, names},
 };
 
 const LAUNCH_EXAMPLES: &str = "Examples:
@@ -103,7 +101,7 @@ const TEMPLATE_EXAMPLES: &str = "Examples:
 const VOLUME_EXAMPLES: &str = "Examples:
   photon vm volume create data --size 100G
   photon vm volume attach data web
-  photon vm volume grow data 200G
+  photon vm volume resize data 200G
   photon vm volume detach data
   photon vm volume delete data";
 
@@ -119,20 +117,9 @@ const GROUP_EXAMPLES: &str = "Examples:
   photon vm launch debian web-1 --group web
   photon vm group delete web";
 
-const NODE_EXAMPLES: &str = "Examples:
-  photon vm node list
-  photon vm node top
-  photon vm node usage host-3 --range week
-  photon vm node cordon host-3
-  photon vm node drain host-3
-  photon vm node uncordon host-3
-  photon vm node remove host-3";
-
 /// Subcommands for instances.
 #[derive(Debug, Args)]
 pub(crate) struct Vm {
-    #[command(flatten)]
-    owner: ProjectScope,
     #[command(subcommand)]
     command: VmCommand,
 }
@@ -183,7 +170,8 @@ enum VmCommand {
     /// terminal.
     Delete(instance::Delete),
     /// Print an instance's serial console log.
-    Log(console::Log),
+    #[command(alias = "log")]
+    Logs(console::Log),
     /// Attach to an instance's serial console. Ctrl-] detaches.
     Console {
         /// Instance name or ID.
@@ -229,8 +217,8 @@ enum VmCommand {
     /// Manage placement groups (affinity and anti-affinity).
     #[command(subcommand, after_help = GROUP_EXAMPLES)]
     Group(group::GroupCommand),
-    /// List, cordon, drain, uncordon and remove compute nodes. Operators only.
-    #[command(subcommand, alias = "machine", after_help = NODE_EXAMPLES)]
+    /// The released form of `photon node`.
+    #[command(subcommand, alias = "machine", hide = true)]
     Node(node::NodeCommand),
     /// Manage orphans: volumes with no record on their node, e.g. after a restore. Operators only.
     #[command(subcommand)]
@@ -258,7 +246,7 @@ impl service::Service for PlasmaVmc {
 /// Runs a `photon vm` subcommand.
 pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
     let client = PlasmaVmc::connect(context, timeout_s)?;
-    let session = Session { client, project: vm.owner.project, output };
+    let session = Session::new(client, output);
     match vm.command {
         VmCommand::Launch(args) => {
             Box::pin(launch::run(*args, &session, PrismNet::connect(context, timeout_s).ok())).await
@@ -285,7 +273,7 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
         VmCommand::Resize(args) => instance::resize(args, &session).await,
         VmCommand::Update(args) => instance::update(args, &session).await,
         VmCommand::Delete(args) => instance::delete(args, &session).await,
-        VmCommand::Log(args) => console::log(args, &session).await,
+        VmCommand::Logs(args) => console::log(args, &session).await,
         VmCommand::Console { instance } => console::open(&instance, &session).await,
         VmCommand::Screen(args) => screen::run(args, &session).await,
         VmCommand::Export { instance, file } => {

@@ -42,7 +42,7 @@ pub async fn with_timeout<T>(
     let timeout_error = |_elapsed| {
         let seconds = limit.as_secs();
         Status::deadline_exceeded(format!(
-            "no response from the server for {seconds} s; increase --timeout-s to wait longer"
+            "no response from the server for {seconds} s; increase --request-timeout to wait longer"
         ))
     };
     timeout(limit, future).await.map_err(timeout_error)?

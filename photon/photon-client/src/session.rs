@@ -20,6 +20,11 @@ pub fn select_project(project: String) {
     SELECTED_PROJECT.get_or_init(|| project);
 }
 
+/// Returns the project of [`select_project`], as a name or an ID.
+pub fn selected_project() -> Option<&'static str> {
+    SELECTED_PROJECT.get().map(String::as_str)
+}
+
 /// Applies the project of [`select_project`] to a session.
 pub fn with_selected_project(mut credentials: ClientTls) -> ClientTls {
     let session = credentials.token.as_ref().filter(|token| token.scope().is_some());
@@ -44,7 +49,7 @@ pub fn read(context: &Context) -> Option<Token> {
 /// Returns the project in which the context's session acts.
 pub fn current_project(context: &Context) -> Option<String> {
     let session = read(context)?;
-    SELECTED_PROJECT.get().map(String::as_str).or_else(|| session.scope()).map(str::to_owned)
+    selected_project().or_else(|| session.scope()).map(str::to_owned)
 }
 
 /// Whether the context was created by `photon login`.

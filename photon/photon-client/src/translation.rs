@@ -67,7 +67,7 @@ impl Translation {
 }
 
 /// Quotes an argument for a shell if needed. Brackets are quoted because some shells treat them as globs.
-fn shell_quote(arg: &str) -> Cow<'_, str> {
+pub fn shell_quote(arg: &str) -> Cow<'_, str> {
     let is_plain = |character: char| character.is_ascii_alphanumeric() || "-_.:/".contains(character);
     if !arg.is_empty() && arg.chars().all(is_plain) {
         Cow::Borrowed(arg)

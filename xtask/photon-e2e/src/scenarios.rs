@@ -58,6 +58,7 @@ mod restores;
 mod scale;
 pub(crate) mod scripts;
 mod secrets;
+mod selection;
 mod signatures;
 pub(crate) mod suites;
 mod syscalls;

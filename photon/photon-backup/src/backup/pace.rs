@@ -28,7 +28,7 @@ pub(super) struct Limits {
     #[arg(default_value = "0", hide_default_value = true)]
     pub(super) rate_limit_bytes_per_s: u64,
     /// Give up after this long without progress. Default: 5m, or 1m while a backup opens its target.
-    #[arg(long = "stall-timeout", value_name = "TIME", global = true, value_parser = parse_seconds)]
+    #[arg(long = "stall-timeout", value_name = "DURATION", global = true, value_parser = parse_seconds)]
     #[arg(default_value = "0s", hide_default_value = true)]
     pub(super) stall_timeout_s: u64,
 }

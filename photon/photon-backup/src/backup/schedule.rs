@@ -53,7 +53,7 @@ pub(super) struct Settings {
     /// A target. A directory or s3://BUCKET/PREFIX gets archives of the metadata only.
     destination: String,
     /// Backup interval, e.g. 6h.
-    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = parse_duration)]
     every: Duration,
     /// Time of day at which backups start. The interval must be whole days.
     #[arg(long, value_name = "HH:MM")]

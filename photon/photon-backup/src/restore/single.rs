@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{ArgGroup, Args};
+use photon_client::session::selected_project;
 use photon_projects::{EditError, Editor, NAMESPACE};
 use photon_up::admin::Workspace;
 
@@ -30,7 +31,7 @@ pub(super) struct ResourceOptions {
     /// Restore only this instance or detached volume, into the running cloud.
     #[arg(long, visible_alias = "volume", value_name = "NAME", group = "resource")]
     instance: Option<String>,
-    /// The project that owns the resource in the backup.
+    /// The project that owns the resource in the backup. Default: the selected project.
     #[arg(long, value_name = "NAME", requires = "resource")]
     project: Option<String>,
     /// Restore the resource as a copy with this name.
@@ -65,7 +66,7 @@ pub(super) async fn run(
     Box::pin(transfer::load(&source)).await?;
     gaps::print(gaps::UNSAVED, source.unsaved);
     let options = &restore.only;
-    let project = match &options.project {
+    let project = match options.project.as_deref().or_else(|| selected_project()) {
         Some(project) => Some(resolve_project(&scratch, &live, project).await?),
         None => None,
     };

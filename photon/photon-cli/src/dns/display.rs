@@ -1,14 +1,14 @@
 //! Formats the output of `photon dns`: times, warnings and sorted record sets.
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, Write as _};
 
 use flashdns_proto::v1;
 
-use crate::output::remark;
+use crate::{output::remark, question::with_project, selection::hint};
 
 /// Prints the server's non-fatal warnings to stderr.
 pub(super) fn print_notes(notes: &[String]) {
-    notes.iter().for_each(|note| remark(&format!("note: {note}")));
+    notes.iter().for_each(|note| remark(&format!("note: {}", hint::qualify(note))));
 }
 
 /// Formats a timestamp in UTC, to the second: `2026-12-18 05:20:54`.
@@ -59,14 +59,9 @@ fn reversed_labels(name: &str) -> Vec<String> {
     labels
 }
 
-/// Whether the user can be prompted. Scripts proceed without confirmation.
-pub(super) fn is_interactive() -> bool {
-    io::stdin().is_terminal() && io::stderr().is_terminal()
-}
-
 /// Prompts with a yes/no question. The default is no.
 pub(super) fn prompt_yes_no(question: &str) -> io::Result<bool> {
-    write!(io::stderr(), "{question} [y/N] ")?;
+    write!(io::stderr(), "{} [y/N] ", with_project(question))?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     Ok(["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str()))

@@ -14,7 +14,9 @@ use super::{
 };
 use crate::{
     connect::FlashDns,
+    convention::duration,
     output::{Output, Row, line, remark},
+    selection::hint,
 };
 
 /// Subcommands for DNSSEC.
@@ -87,20 +89,25 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args, Serialize)]
 pub(crate) struct Policy {
-    /// Time between ZSK rollovers; 0: only on request. Default: 90 days.
-    #[arg(long, value_name = "SECONDS")]
+    /// Time between ZSK rollovers; 0: only on request. Default: 90d.
+    #[arg(long = "zsk-lifetime", alias = "zsk-lifetime-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u32>)]
     zsk_lifetime_s: Option<u32>,
     /// Time between KSK rollovers. Default: 0, only on request.
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long = "ksk-lifetime", alias = "ksk-lifetime-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u32>)]
     ksk_lifetime_s: Option<u32>,
-    /// TTL of the DNSKEY records. Default: 3600.
-    #[arg(long, value_name = "SECONDS")]
+    /// TTL of the DNSKEY records. Default: 1h.
+    #[arg(long = "dnskey-ttl", alias = "dnskey-ttl-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u32>)]
     dnskey_ttl_s: Option<u32>,
-    /// Time that a change needs to reach all nodes and secondaries. Default: 3600.
-    #[arg(long, value_name = "SECONDS")]
+    /// Time that a change needs to reach all nodes and secondaries. Default: 1h.
+    #[arg(long = "propagation", alias = "propagation-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u32>)]
     propagation_s: Option<u32>,
-    /// TTL of the DS record in the parent zone. Default: 86400.
-    #[arg(long, value_name = "SECONDS")]
+    /// TTL of the DS record in the parent zone. Default: 1d.
+    #[arg(long = "parent-ds-ttl", alias = "parent-ds-ttl-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u32>)]
     parent_ds_ttl_s: Option<u32>,
 }
 
@@ -198,9 +205,9 @@ fn show(status: v1::Dnssec, output: Output) -> Result<()> {
         line(&format!("\n{zone} IN DS {ds}\n{zone} IN DNSKEY {dnskey}"))?;
     }
     if !action.is_empty() {
-        line(&format!(
+        line(&hint::qualify(&format!(
             "\n{action}\nWhen the parent zone has the change, run: photon dns dnssec confirm-ds {zone}"
-        ))?;
+        )))?;
     }
     print_notes(&notes);
     if !problem.is_empty() {

@@ -17,6 +17,7 @@ use crate::{
     outcome::report,
     output::{Output, Row},
     route::{Route, full_as_conflict},
+    selection::{self, lookup::Project},
     user::Voter,
 };
 
@@ -30,6 +31,7 @@ pub(crate) enum Command {
         /// Domain name, e.g. shop.example.org.
         domain: String,
         /// Project name or ID.
+        #[arg(id = "grantee", value_name = "PROJECT")]
         project: String,
     },
     /// Revoke a grant. Existing zones and sites keep serving.
@@ -84,7 +86,10 @@ pub(super) async fn run(
         }
         Command::List => {
             let rows = match list_all(&context, timeout_s).await? {
-                Some(grants) => grants.into_iter().map(GrantRow::from).collect(),
+                Some(mut grants) => {
+                    grants.retain(|grant| selection::includes(&grant.project_id, &grant.project_name));
+                    grants.into_iter().map(GrantRow::from).collect()
+                }
                 None => list_own(&FlashDns::from_context(&context, timeout_s)?).await?,
             };
             Ok(output.rows(&rows)?)
@@ -143,4 +148,14 @@ async fn list_own(client: &FlashDns) -> Result<Vec<GrantRow>> {
     let quota = client.project_zones().get_quota(client.request(GetQuotaRequest::default())).await;
     let domains = quota.context("could not list domain grants")?.into_inner().domains;
     Ok(domains.into_iter().map(|domain| GrantRow { domain, project_id: None, project_name: None }).collect())
+}
+
+pub(crate) async fn project_of_domain(
+    context: &Context,
+    domain: &str,
+    timeout_s: u64,
+) -> Result<Option<Project>> {
+    let grants = list_all(context, timeout_s).await?.unwrap_or_default();
+    let grant = grants.into_iter().find(|grant| normalize(&grant.domain) == normalize(domain));
+    Ok(grant.map(|grant| Project { id: grant.project_id, name: grant.project_name }))
 }

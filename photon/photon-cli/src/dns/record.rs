@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::{absolute, display, owner_name, qualify_in_zone};
 use crate::{
     connect::FlashDns,
+    convention::duration,
     outcome::report,
     output::{Output, Row},
 };
@@ -69,8 +70,9 @@ pub(crate) struct RecordSetArgs {
     /// Record data, one argument per record, e.g. 192.0.2.1, "10 mail.example.org" or "v=spf1 mx -all".
     #[arg(required = true)]
     data: Vec<String>,
-    /// TTL in seconds. Default: 300, or the current TTL of an existing set.
-    #[arg(long)]
+    /// TTL. Default: 5m, or the current TTL of an existing set.
+    #[arg(long = "ttl", alias = "ttl-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u32>)]
     ttl_s: Option<u32>,
     /// Comment for the change log.
     #[arg(long, default_value = "")]

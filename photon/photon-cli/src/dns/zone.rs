@@ -6,13 +6,18 @@ use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use flashdns_proto::v1;
 use serde::Serialize;
+use tonic::Code;
 
 use super::{absolute, display, import, qualify_host};
 use crate::{
     connect::FlashDns,
+    convention::duration,
     failure::Misuse,
     outcome::report,
-    output::{self, Output, Row},
+    output::{Output, Row},
+    question,
+    selection::{self, lookup::Project},
+    terminal::Filter,
 };
 
 const PAGE_SIZE: u32 = 500;
@@ -21,12 +26,11 @@ const PAGE_SIZE: u32 = 500;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Create a zone, e.g. `photon dns zone create example.org`.
+    ///
+    /// It belongs to the selected project. With none selected, an operator's zone belongs to no project.
     Create {
         /// Zone name.
         zone: String,
-        /// Project that owns the zone. Default: a member's own, and none for an operator.
-        #[arg(long, value_name = "NAME")]
-        project: Option<String>,
         /// Name server for the zone. Repeatable. Default: ns1 in the zone.
         #[arg(long = "name-server", value_name = "NAME")]
         name_servers: Vec<String>,
@@ -37,17 +41,13 @@ pub(crate) enum Command {
         comment: String,
     },
     /// List zones.
-    List {
-        /// Only the zones of this project.
-        #[arg(long, value_name = "NAME")]
-        project: Option<String>,
-    },
+    List,
     /// Give a zone to a project, whose editors then manage it. Revokes a former project's TSIG keys.
     Assign {
         /// Zone name.
         zone: String,
         /// Project name or ID.
-        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        #[arg(id = "new_owner", value_name = "PROJECT", value_parser = NonEmptyStringValueParser::new())]
         project: String,
     },
     /// Take a zone from its project, and revoke the project's TSIG keys. The zone keeps serving.
@@ -110,20 +110,25 @@ pub(crate) struct SoaArgs {
     /// Contact email address, e.g. admin@example.org.
     #[arg(long, value_name = "NAME")]
     mailbox: Option<String>,
-    /// Refresh interval for secondaries, in seconds.
-    #[arg(long, value_name = "SECONDS")]
+    /// Refresh interval for secondaries.
+    #[arg(long = "refresh", alias = "refresh-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u32>)]
     refresh_s: Option<u32>,
-    /// Retry interval after a failed refresh, in seconds.
-    #[arg(long, value_name = "SECONDS")]
+    /// Retry interval after a failed refresh.
+    #[arg(long = "retry", alias = "retry-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u32>)]
     retry_s: Option<u32>,
-    /// Seconds after which a secondary stops answering.
-    #[arg(long, value_name = "SECONDS")]
+    /// Time after which a secondary stops answering.
+    #[arg(long = "expire", alias = "expire-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u32>)]
     expire_s: Option<u32>,
-    /// Negative caching TTL in seconds.
-    #[arg(long, value_name = "SECONDS")]
+    /// Negative caching TTL.
+    #[arg(long = "minimum", alias = "minimum-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u32>)]
     minimum_s: Option<u32>,
-    /// TTL of the SOA record in seconds.
-    #[arg(long, value_name = "SECONDS")]
+    /// TTL of the SOA record.
+    #[arg(long = "soa-ttl", alias = "soa-ttl-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u32>)]
     soa_ttl_s: Option<u32>,
 }
 
@@ -256,7 +261,7 @@ impl Row for ChangeRow {
 /// Runs a `photon dns zone` subcommand.
 pub(super) async fn run(command: Command, client: FlashDns, output: Output, timeout: Duration) -> Result<()> {
     match command {
-        Command::Create { zone, project, name_servers, soa, comment } => {
+        Command::Create { zone, name_servers, soa, comment } => {
             let request = v1::CreateZoneRequest {
                 name: absolute(&zone),
                 soa_times: Some(soa.times()),
@@ -264,7 +269,7 @@ pub(super) async fn run(command: Command, client: FlashDns, output: Output, time
                 name_servers: name_servers.iter().map(|name| qualify_host(name)).collect(),
                 comment,
             };
-            let response = match project {
+            let response = match selection::project() {
                 None => client.zones().create_zone(client.request(request)).await,
                 Some(project) => {
                     let request = v1::CreateProjectZoneRequest { project, zone: Some(request) };
@@ -273,7 +278,7 @@ pub(super) async fn run(command: Command, client: FlashDns, output: Output, time
             };
             print_zone(response.with_context(|| format!("zone {zone} was not created"))?, output)
         }
-        Command::List { project } => list(&client, project, output).await,
+        Command::List => list(&client, output).await,
         Command::Assign { zone, project } => assign(&client, &zone, project, output).await,
         Command::Unassign { zone } => assign(&client, &zone, String::new(), output).await,
         Command::Show { zone } => show_zone(&client, &zone, output).await,
@@ -286,7 +291,12 @@ pub(super) async fn run(command: Command, client: FlashDns, output: Output, time
         Command::Import(import) => {
             let response = import::run(import, &client, timeout).await?;
             display::print_notes(&response.notes);
-            Ok(output.row(&ZoneRow::from(response.zone.unwrap_or_default()))?)
+            let zone = response.zone.unwrap_or_default();
+            // An import names no project, so a zone that it creates for an operator has no owner yet.
+            match selection::project().filter(|_| zone.project_id.is_empty()) {
+                Some(project) => assign(&client, &zone.name, project, output).await,
+                None => Ok(output.row(&ZoneRow::from(zone))?),
+            }
         }
         Command::Export { zone } => export(&client, &zone).await,
         Command::History { zone } => history(&client, &zone, output).await,
@@ -318,15 +328,8 @@ async fn assign(client: &FlashDns, zone: &str, project: String, output: Output) 
     print_zone(response.with_context(|| format!("the owner of zone {zone} was not changed"))?, output)
 }
 
-async fn list(client: &FlashDns, project: Option<String>, output: Output) -> Result<()> {
-    if let Some(project) = project.clone() {
-        // An unknown project is an error, not an empty list.
-        let request = client.request(v1::GetQuotaRequest { project });
-        client.project_zones().get_quota(request).await.context("could not list zones")?;
-    }
-    let is_selected = |zone: &v1::Zone| {
-        project.as_ref().is_none_or(|project| [&zone.project_id, &zone.project_name].contains(&project))
-    };
+async fn list(client: &FlashDns, output: Output) -> Result<()> {
+    let is_selected = |zone: &v1::Zone| selection::includes(&zone.project_id, &zone.project_name);
     let mut rows = Vec::new();
     let mut page_token = String::new();
     loop {
@@ -364,7 +367,7 @@ async fn update(
 }
 
 async fn delete(client: &FlashDns, zone: &str, yes: bool, force: bool, if_version: u64) -> Result<()> {
-    if !yes && display::is_interactive() {
+    if !yes && question::is_interactive() {
         let v1::Zone { name, record_sets, .. } = get(client, zone).await?.into_inner();
         if !display::prompt_yes_no(&format!("{name} has {record_sets} record sets. Delete it?"))? {
             return Err(Misuse(format!("{name} was not deleted; answer y, or pass --yes")).into());
@@ -382,7 +385,7 @@ async fn export(client: &FlashDns, zone: &str) -> Result<()> {
     let mut chunks =
         client.zones().export_zone(client.request(request)).await.with_context(error_context)?.into_inner();
     while let Some(chunk) = chunks.message().await.with_context(error_context)? {
-        output::bytes(chunk.text.as_bytes())?;
+        Filter::for_stdout().print(chunk.text.as_bytes())?;
     }
     Ok(())
 }
@@ -400,6 +403,15 @@ async fn history(client: &FlashDns, zone: &str, output: Output) -> Result<()> {
         }
         page_token = page.next_page_token;
     }
+}
+
+pub(crate) async fn project_of_zone(client: &FlashDns, zone: &str) -> Result<Option<Project>> {
+    let request = client.request(v1::GetZoneRequest { name: absolute(zone) });
+    let found = match client.zones().get_zone(request).await {
+        Err(status) if status.code() == Code::NotFound => return Ok(None),
+        response => response.with_context(|| format!("could not get zone {zone}"))?.into_inner(),
+    };
+    Ok(Some(Project { id: found.project_id, name: found.project_name }))
 }
 
 #[cfg(test)]

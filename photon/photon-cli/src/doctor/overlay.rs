@@ -53,7 +53,7 @@ fn check(receiver: &ProbeOverlayResponse, senders: &[ProbeOverlayResponse]) -> O
         .map(|sender| sender.node.as_str())
         .collect();
     let message = format!("it gets no VXLAN from {}", silent.join(", "));
-    let fix = "let UDP port 4789 (node.vxlan_port) through; compare the addresses in: photon net node list; \
+    let fix = "let UDP port 4789 (node.vxlan_port) through; compare the addresses in: photon node list --service net; \
                with encryption: photon net encryption show";
     (!silent.is_empty()).then(|| error("overlay", &receiver.node, message, fix))
 }

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::{
     dns::display::format_utc,
+    selection::list::ProjectRow,
     service::name_or_id,
     vm::{
         details::{Detail, detail_lines, tags},
@@ -88,6 +89,12 @@ impl ImageRow {
             ("created", format!("{} (UTC)", format_utc(self.created_unix_ms))),
             ("id", self.id.clone()),
         ])
+    }
+}
+
+impl ProjectRow for ImageRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
     }
 }
 

@@ -13,7 +13,7 @@ use fiberlb_proto::v1::{
     ListenerProtocol, UpdateAccessRuleRequest, access_rules_client::AccessRulesClient,
 };
 use photon_runtime::{
-    operator::{NonInteractive, confirm},
+    operator::NonInteractive,
     output::{Row, remark},
 };
 use serde::Serialize;
@@ -28,7 +28,7 @@ use super::{
     lists::{replacement, report_dropped},
     name_or_id, partial_success_note, pool,
 };
-use crate::{failure::Misuse, outcome::report};
+use crate::{failure::Misuse, outcome::report, question::confirm};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AccessCommand {

@@ -7,14 +7,12 @@ use clap::Subcommand;
 use fiberlb_proto::v1::{
     AcmeCa, DisableAcmeRequest, EnableAcmeRequest, GetAcmeCaRequest, acme_cas_client::AcmeCasClient,
 };
-use photon_runtime::{
-    operator::{NonInteractive, confirm},
-    output::Row,
-};
+use photon_runtime::{operator::NonInteractive, output::Row};
 use serde::Serialize;
 use tonic::Code;
 
 use super::{Session, check_response, https::read_text};
+use crate::question::confirm;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AcmeCommand {

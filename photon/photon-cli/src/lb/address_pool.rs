@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::{Session, change::Wait, check_response};
 use crate::{
+    convention::json,
     outcome::report,
     service::addresses::{Range, range},
 };
@@ -97,6 +98,7 @@ struct AddressPoolRow {
     last_address: String,
     announcement: &'static str,
     interface: String,
+    #[serde(flatten, serialize_with = "json::nodes")]
     machines: Vec<String>,
     version: u64,
 }

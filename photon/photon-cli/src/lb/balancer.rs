@@ -8,10 +8,7 @@ use fiberlb_proto::v1::{
     CreateLoadBalancerRequest, DeleteLoadBalancerRequest, ListLoadBalancersRequest, LoadBalancer,
     LoadBalancerSpec, PoolSpec, SessionPersistence, UpdateLoadBalancerRequest,
 };
-use photon_runtime::{
-    operator::{NonInteractive, confirm},
-    output::Row,
-};
+use photon_runtime::{operator::NonInteractive, output::Row};
 use serde::Serialize;
 use tonic::Code;
 
@@ -32,7 +29,7 @@ use super::{
     tls::PoolTlsArgs,
     transport::{self, BackendProtocol, ProxyProtocolArgs},
 };
-use crate::outcome::report;
+use crate::{outcome::report, question::confirm};
 
 /// Specification of a load balancer.
 #[derive(Debug, Args)]

@@ -9,10 +9,7 @@ use fiberlb_proto::v1::{
     Certificate, CertificateSpec, CreateCertificateRequest, DeleteCertificateRequest,
     ListCertificatesRequest, UpdateCertificateRequest,
 };
-use photon_runtime::{
-    operator::{NonInteractive, confirm},
-    output::Row,
-};
+use photon_runtime::{operator::NonInteractive, output::Row};
 use serde::Serialize;
 use time::OffsetDateTime;
 use tonic::Code;
@@ -23,7 +20,7 @@ use super::{
     change::{Wait, WriteOptions},
     check_response, collect_pages, https,
 };
-use crate::outcome::report;
+use crate::{outcome::report, question::confirm, selection::list::ProjectRow};
 
 /// Subcommands for certificates.
 #[derive(Debug, Subcommand)]
@@ -168,6 +165,12 @@ impl From<Certificate> for CertificateRow {
     }
 }
 
+impl ProjectRow for CertificateRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
+}
+
 impl Row for CertificateRow {
     const COLUMNS: &'static [&'static str] =
         &["CERTIFICATE", "HOSTS", "EXPIRES", "RENEWAL", "DESCRIPTION", "ACME CA"];
@@ -246,7 +249,7 @@ async fn list(session: &Session) -> Result<()> {
         Ok((page.certificates, page.next_page_token))
     });
     let rows: Vec<_> = certificates.await?.into_iter().map(CertificateRow::from).collect();
-    Ok(session.output.rows(&rows)?)
+    session.print_list(&rows).await
 }
 
 async fn update(args: Update, session: &Session) -> Result<()> {

@@ -4,6 +4,7 @@ use clap::Args;
 use fiberlb_proto::v1::{HealthMonitorSpec, HealthMonitorType};
 
 use super::transport::BackendProtocol;
+use crate::convention::duration;
 
 /// The value of `--check`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,11 +28,13 @@ pub(super) struct CheckArgs {
     /// UDP members.
     #[arg(long, value_name = "MODE", value_parser = check)]
     check: Option<Check>,
-    /// Check interval in milliseconds. Default: 5000.
-    #[arg(long, value_name = "MS")]
+    /// Check interval. Default: 5s.
+    #[arg(long = "check-interval", alias = "check-interval-ms", value_name = "DURATION")]
+    #[arg(value_parser = duration::milliseconds)]
     check_interval_ms: Option<u64>,
-    /// Check timeout in milliseconds. Default: 2000, or the interval if shorter.
-    #[arg(long, value_name = "MS")]
+    /// Check timeout. Default: 2s, or the interval if shorter.
+    #[arg(long = "check-timeout", alias = "check-timeout-ms", value_name = "DURATION")]
+    #[arg(value_parser = duration::milliseconds)]
     check_timeout_ms: Option<u64>,
     /// Consecutive successes before a member is marked up. Default: 2.
     #[arg(long, value_name = "COUNT")]

@@ -36,7 +36,7 @@ const FIELDS: [(&str, &str); 86] = [
     ("directory", "--directory"),
     ("contact", "--contact"),
     ("roots", "--roots"),
-    ("timeout_tunnel_ms", "--timeout-tunnel-ms"),
+    ("timeout_tunnel_ms", "--timeout-tunnel (ms)"),
     ("request_body_limit", "--request-body-limit"),
     ("host_names", "host name"),
     ("trusted_proxies", "--trusted-proxy"),
@@ -51,8 +51,8 @@ const FIELDS: [(&str, &str); 86] = [
     ("vip_subnet", "--subnet"),
     ("dns_name", "--dns-name"),
     ("add_groups", "member"),
-    ("delay_ms", "--check-interval-ms"),
-    ("timeout_ms", "--check-timeout-ms"),
+    ("delay_ms", "--check-interval (ms)"),
+    ("timeout_ms", "--check-timeout (ms)"),
     ("max_retries", "--check-rise"),
     ("max_retries_down", "--check-fall"),
     ("url_path", "--check"),
@@ -60,9 +60,9 @@ const FIELDS: [(&str, &str); 86] = [
     ("domain_name", "--check-host"),
     ("monitor_address", "--check-at"),
     ("connection_limit", "--connection-limit"),
-    ("timeout_client_data_ms", "--timeout-client-data-ms"),
-    ("timeout_member_connect_ms", "--timeout-member-connect-ms"),
-    ("timeout_member_data_ms", "--timeout-member-data-ms"),
+    ("timeout_client_data_ms", "--timeout-client-data (ms)"),
+    ("timeout_member_connect_ms", "--timeout-member-connect (ms)"),
+    ("timeout_member_data_ms", "--timeout-member-data (ms)"),
     ("default_pool", "--pool"),
     ("allowed_cidrs", "--allow"),
     ("client_request_limit", "--client-request-limit"),
@@ -86,7 +86,7 @@ const FIELDS: [(&str, &str); 86] = [
     ("client_ca", "--client-ca"),
     ("client_crl", "--client-crl"),
     ("client_certificate_headers", "--client-certificate-header"),
-    ("hsts_max_age_s", "--hsts-max-age-s"),
+    ("hsts_max_age_s", "--hsts-max-age (s)"),
     ("hsts_include_subdomains", "--hsts-include-subdomains"),
     ("hsts_preload", "--hsts-preload"),
     ("tls_enabled", "--tls"),
@@ -118,7 +118,7 @@ const LIST_HINTS: [(&str, &str); 9] = [
     ("there is no member", "photon lb member list POOL"),
     ("there is no certificate", "photon lb certificate list"),
     ("there is no address pool", "photon lb address-pool list"),
-    ("there is no node", "photon lb node list"),
+    ("there is no node", "photon node list --service lb"),
 ];
 
 impl Service for FiberLb {
@@ -148,7 +148,7 @@ mod tests {
         );
         assert_eq!(
             TRANSLATION.explain(status).message(),
-            "--check-timeout-ms: 9 is not accepted; accepted: 1 to --check-interval-ms, which is 5"
+            "--check-timeout (ms): 9 is not accepted; accepted: 1 to --check-interval (ms), which is 5"
         );
     }
 }

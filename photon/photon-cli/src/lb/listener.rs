@@ -8,7 +8,7 @@ use fiberlb_proto::v1::{
     CreateListenerRequest, DeleteListenerRequest, GetListenerRequest, ListListenersRequest, Listener,
     ListenerSpec, UpdateListenerRequest,
 };
-use photon_runtime::operator::{NonInteractive, confirm};
+use photon_runtime::operator::NonInteractive;
 
 use super::{
     Session,
@@ -26,7 +26,7 @@ use super::{
     tls::ListenerTlsArgs,
     transport::{KernelPath, Proxies},
 };
-use crate::{outcome::report, storage::parse_size};
+use crate::{convention::duration, outcome::report, question::confirm, storage::parse_size};
 
 /// Subcommands for listeners.
 #[derive(Debug, Subcommand)]
@@ -93,17 +93,21 @@ struct Settings {
     /// Maximum concurrent connections per node; 0: unlimited. Default: 0.
     #[arg(long, value_name = "COUNT")]
     connection_limit: Option<u32>,
-    /// Client inactivity timeout in milliseconds. Default: 50000.
-    #[arg(long, value_name = "MS")]
+    /// Client inactivity timeout. Default: 50s.
+    #[arg(long = "timeout-client-data", alias = "timeout-client-data-ms", value_name = "DURATION")]
+    #[arg(value_parser = duration::milliseconds)]
     timeout_client_data_ms: Option<u64>,
-    /// Member connection timeout in milliseconds. Default: 5000.
-    #[arg(long, value_name = "MS")]
+    /// Member connection timeout. Default: 5s.
+    #[arg(long = "timeout-member-connect", alias = "timeout-member-connect-ms", value_name = "DURATION")]
+    #[arg(value_parser = duration::milliseconds)]
     timeout_member_connect_ms: Option<u64>,
-    /// Member inactivity timeout in milliseconds. Default: 50000.
-    #[arg(long, value_name = "MS")]
+    /// Member inactivity timeout. Default: 50s.
+    #[arg(long = "timeout-member-data", alias = "timeout-member-data-ms", value_name = "DURATION")]
+    #[arg(value_parser = duration::milliseconds)]
     timeout_member_data_ms: Option<u64>,
-    /// Inactivity timeout of WebSockets and event streams in milliseconds. Default: 3600000.
-    #[arg(long, value_name = "MS")]
+    /// Inactivity timeout of WebSockets and event streams. Default: 1h.
+    #[arg(long = "timeout-tunnel", alias = "timeout-tunnel-ms", value_name = "DURATION")]
+    #[arg(value_parser = duration::milliseconds)]
     timeout_tunnel_ms: Option<u64>,
     /// Maximum size of a request body, e.g. 10MiB; 0: unlimited. Larger requests get 413. Default: 0.
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
@@ -173,7 +177,7 @@ pub(super) async fn run(command: ListenerCommand, session: &Session) -> Result<(
         ListenerCommand::Create(args) => create(args, session).await,
         ListenerCommand::List { balancer } => {
             let listeners = list_all(session, &balancer).await?;
-            Ok(session.output.rows(&rows(listeners, &balancer, session).await?)?)
+            session.print_list(&rows(listeners, &balancer, session).await?).await
         }
         ListenerCommand::Update(args) => update(args, session).await,
         ListenerCommand::Delete { listener, yes, write_options } => {

@@ -14,6 +14,7 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use super::{Session, check_response, member_stats::format_as_ms};
+use crate::terminal::Filter;
 
 const ENTRIES_MAX: u16 = 1_000;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -128,7 +129,8 @@ pub(super) async fn run(Logs { balancer, lines, follow }: Logs, session: &Sessio
             } else {
                 row.cells().join("  ")
             };
-            match writeln!(io::stdout(), "{line}") {
+            let line = Filter::for_stdout().apply(format!("{line}\n").as_bytes());
+            match io::stdout().write_all(&line) {
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
                 result => result?,
             }

@@ -18,7 +18,7 @@ use super::{
     rows::MemberRow,
     target::Target,
 };
-use crate::{failure::Misuse, outcome::report};
+use crate::{convention::duration, failure::Misuse, outcome::report};
 
 /// Subcommands for members.
 #[derive(Debug, Subcommand)]
@@ -41,7 +41,8 @@ pub(super) enum MemberCommand {
         #[arg(long, conflicts_with = "no_wait")]
         until_idle: bool,
         /// How long --until-idle waits before it fails.
-        #[arg(long, value_name = "SECONDS", default_value_t = 300, requires = "until_idle")]
+        #[arg(long = "idle-timeout", alias = "idle-timeout-s", value_name = "DURATION")]
+        #[arg(value_parser = duration::seconds::<u64>, default_value = "5m", requires = "until_idle")]
         idle_timeout_s: u64,
     },
     /// Show active and total requests, errors and latency per member, summed over all nodes.

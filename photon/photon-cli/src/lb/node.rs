@@ -1,4 +1,4 @@
-//! `photon lb node`: operator commands for the nodes that serve load balancers.
+//! The part of `photon node` for the nodes that serve load balancers.
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -11,12 +11,12 @@ use crate::outcome::report;
 
 /// Subcommands for nodes.
 #[derive(Debug, Subcommand)]
-pub(super) enum NodeCommand {
+pub(crate) enum NodeCommand {
     /// List nodes with their applied version, failed listeners and members, and BGP router status.
     List,
     /// Remove a permanently lost node, so that changes no longer wait for it.
     Remove {
-        /// Node name, as shown by `photon lb node list`.
+        /// Node name, as shown by `photon node list --service lb`.
         node: String,
     },
 }
@@ -77,7 +77,7 @@ impl Row for NodeRow {
 }
 
 /// Runs a `photon lb node` subcommand.
-pub(super) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
+pub(crate) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
     let mut client = session.client.nodes();
     match command {
         NodeCommand::List => {

@@ -9,7 +9,7 @@ use fiberlb_proto::v1::{
     Listener, ListenerProtocol, Policy, PolicyAction, PolicyRule, PolicyRules, PolicySpec,
     UpdatePolicyRequest, WeightedPool,
 };
-use photon_runtime::operator::{NonInteractive, confirm};
+use photon_runtime::operator::NonInteractive;
 use tonic::Code;
 
 use self::row::PolicyRow;
@@ -21,7 +21,7 @@ use super::{
     listener, name_or_id,
     rewrite::RewriteArgs,
 };
-use crate::{failure::Misuse, outcome::report};
+use crate::{failure::Misuse, outcome::report, question::confirm};
 
 const MATCH_ALL_CONDITION: &str = "path starts with /";
 const HTTPS_PORT: u32 = 443;

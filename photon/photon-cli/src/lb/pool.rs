@@ -6,7 +6,7 @@ use fiberlb_proto::v1::{
     CreatePoolRequest, DeletePoolRequest, HealthMonitorSpec, LbAlgorithm, ListPoolsRequest, Pool, PoolSpec,
     SessionPersistence, UpdatePoolRequest,
 };
-use photon_runtime::operator::{NonInteractive, confirm};
+use photon_runtime::operator::NonInteractive;
 use tonic::Code;
 
 use super::{
@@ -21,7 +21,7 @@ use super::{
     tls::PoolTlsArgs,
     transport::{BackendProtocol, ProxyProtocolArgs},
 };
-use crate::outcome::report;
+use crate::{outcome::report, question::confirm};
 
 /// Subcommands for pools.
 #[derive(Debug, Subcommand)]
@@ -145,7 +145,7 @@ pub(super) async fn run(command: PoolCommand, session: &Session) -> Result<()> {
         PoolCommand::Create(args) => create(args, session).await,
         PoolCommand::List { balancer } => {
             let pools = list_all(session, &balancer).await?.into_iter();
-            Ok(session.output.rows(&pools.map(PoolRow::from).collect::<Vec<_>>())?)
+            session.print_list(&pools.map(PoolRow::from).collect::<Vec<_>>()).await
         }
         PoolCommand::Update(args) => update(args, session).await,
         PoolCommand::Delete { pool, yes, write_options } => delete(&pool, yes, &write_options, session).await,

@@ -13,6 +13,7 @@ use super::{
     rewrite::RewriteRow,
     tls::{ListenerTlsRow, PoolTlsRow},
 };
+use crate::{convention::json, selection::list::ProjectRow};
 
 /// Formats a number, or returns `zero_label` if it is 0.
 fn number_or(number: u32, zero_label: &str) -> String {
@@ -178,6 +179,12 @@ impl ListenerRow {
     pub(super) fn port(&self) -> String {
         let transport = if self.protocol == "UDP" { "/udp" } else { "" };
         format!("{}{transport}", self.protocol_port)
+    }
+}
+
+impl ProjectRow for ListenerRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
     }
 }
 
@@ -356,6 +363,12 @@ impl PoolRow {
     }
 }
 
+impl ProjectRow for PoolRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
+}
+
 impl Row for PoolRow {
     const COLUMNS: &'static [&'static str] =
         &["POOL", "ALGORITHM", "CHECK", "PERSISTENCE", "STATE", "DESCRIPTION"];
@@ -453,6 +466,7 @@ impl Row for MemberRow {
 pub(super) struct FindingRow {
     pub(super) gets_traffic: bool,
     pub(super) message: String,
+    #[serde(flatten, serialize_with = "json::nodes")]
     pub(super) machines: Vec<String>,
 }
 

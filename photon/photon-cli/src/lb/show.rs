@@ -20,6 +20,7 @@ use super::{
     check_response, errors,
     rows::{BalancerRow, FindingRow, ListenerRow, MemberRow, PoolRow},
 };
+use crate::{convention::json, selection::hint};
 
 /// The status message of a member whose first health check has not finished.
 const BEFORE_FIRST_CHECK: &str = "not checked";
@@ -37,6 +38,7 @@ pub(super) struct BalancerView {
     load_balancer: BalancerRow,
     listeners: Vec<ListenerView>,
     pools: Vec<PoolView>,
+    #[serde(flatten, serialize_with = "json::nodes")]
     machines: Vec<NodeView>,
     problems: Vec<String>,
     /// The value of `--project`, for suggested commands.
@@ -75,6 +77,7 @@ struct StatusRow {
     pool: String,
     traffic: bool,
     why: String,
+    #[serde(flatten, serialize_with = "json::nodes")]
     machines: String,
 }
 
@@ -263,7 +266,8 @@ impl Session {
             GetLoadBalancerStatusRequest { project: self.project(), load_balancer: balancer.to_owned() };
         let status = self.client.load_balancers().get_load_balancer_status(self.request(request)).await;
         let status = check_response(status, || format!("load balancer {balancer} cannot be shown"))?;
-        Ok(BalancerView { project: self.project(), ..status.into() })
+        let owner_id = status.load_balancer.as_ref().map_or("", |balancer| &balancer.project_id);
+        Ok(BalancerView { project: hint::project_of(owner_id), ..status.into() })
     }
 
     /// Fails with [`NotApplied`] if some node does not serve the listener. Both arguments are IDs.

@@ -11,10 +11,7 @@ use fiberlb_proto::v1::{
     CompareType, DeleteCertificateRequest, DeleteLoadBalancerRequest, GetCertificateRequest, HostNames,
     LoadBalancerSpec, PolicyRule, PolicyRules, PolicySpec, PoolSpec, RuleType, SiteSpec,
 };
-use photon_runtime::{
-    operator::{NonInteractive, confirm},
-    output::Row,
-};
+use photon_runtime::{operator::NonInteractive, output::Row};
 use serde::Serialize;
 use tonic::Code;
 
@@ -35,7 +32,7 @@ use super::{
     tls::PoolTlsArgs,
     transport::{self, BackendProtocol},
 };
-use crate::outcome::report;
+use crate::{outcome::report, question::confirm};
 
 mod update;
 

@@ -8,6 +8,8 @@ use fiberlb_proto::v1::{
 };
 use serde::Serialize;
 
+use crate::convention::duration;
+
 /// The prefix of client certificate headers. It is optional on the command line.
 const HEADER_PREFIX: &str = "X-SSL-";
 
@@ -41,8 +43,9 @@ pub(super) struct ListenerTlsArgs {
     client_certificate_headers: Vec<String>,
     #[command(flatten)]
     handshake: HandshakeArgs,
-    /// HSTS max-age in seconds; -1 omits the header. Default: -1.
-    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true)]
+    /// HSTS max-age, or `off` to omit the header. Default: off.
+    #[arg(long = "hsts-max-age", alias = "hsts-max-age-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds_or_off, allow_negative_numbers = true)]
     hsts_max_age_s: Option<i64>,
     /// Apply HSTS to subdomains too.
     #[arg(long, value_name = "true|false")]

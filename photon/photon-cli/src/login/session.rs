@@ -1,45 +1,33 @@
-//! Starts a user's session, and selects the project in which its calls act.
+//! Starts and ends a user's session.
 //!
-//! A context's token file holds the session with its default project as the scope. `--project` replaces the
-//! scope for one command. A plain token has no scope, and is never given one.
+//! A context's token file holds the session with a project as its scope, which [`crate::selection`] replaces for
+//! one command. A plain token has no scope, and is never given one.
 
 use std::{net::ToSocketAddrs as _, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use clap::ArgMatches;
 pub(crate) use photon_client::session::{current_project, is_in_use, read};
 use photon_cluster::{
-    cloud::{Empty, RoleGrant, User, user_sessions_client::UserSessionsClient},
+    cloud::{Empty, User, user_sessions_client::UserSessionsClient},
     login::{GetLoginMethodsRequest, LogInRequest, logins_client::LoginsClient},
 };
 use photon_projects::DEFAULT_PROJECT;
 use photon_runtime::{CaPin, ClientTls, Token};
 use tonic::{Code, Status, transport::Channel};
 
-use super::{browser, fetch_ca, password, url, write_atomically};
+use super::{browser, fetch_ca, password, url};
 use crate::{
     connect::{nodes, request},
     context::Context,
+    output::remark,
 };
 
-/// Selects the project of commands that have no `--project`.
-const PROJECT_VARIABLE: &str = "PHOTON_PROJECT";
 pub(super) const CLIENT: &str = concat!("photon ", env!("CARGO_PKG_VERSION"));
 
 /// How a user proves who they are.
 pub(super) enum Method {
     Password { user: String },
     Oidc { callback_port: u16 },
-}
-
-/// Notes the project that the command line or the environment names.
-pub(crate) fn note_project(matches: &ArgMatches) {
-    let commands = std::iter::successors(Some(matches), |matches| Some(matches.subcommand()?.1));
-    let mut projects = commands.filter_map(|matches| matches.try_get_one::<String>("project").ok().flatten());
-    let project = projects.find(|project| !project.is_empty()).cloned();
-    if let Some(project) = project.or_else(|| std::env::var(PROJECT_VARIABLE).ok()) {
-        photon_client::session::select_project(project);
-    }
 }
 
 /// Logs in at the first voter that has the pinned CA and a quorum. Returns the session, scoped to `project`.
@@ -96,37 +84,25 @@ async fn connect(voters: &[String], pin: CaPin, timeout: Duration) -> Result<Log
     Err(failure)
 }
 
-async fn current_user(context: &Context, timeout: Duration) -> Result<User> {
+pub(crate) async fn current_user(context: &Context, timeout: Duration) -> Result<User> {
     let mut client = UserSessionsClient::new(nodes::voter_channel(context)?);
     Ok(client.get_current_user(request(Empty {}, timeout)).await?.into_inner())
 }
 
-/// Stores the session's default project, and describes the result. Without `requested`, keeps the stored one if
-/// the user has a role there, and otherwise takes the first.
-pub(super) async fn select_project(
-    context: &Context,
-    requested: Option<&str>,
-    timeout: Duration,
-) -> Result<String> {
-    let session =
-        read(context).context("the context has a token, whose project is fixed; log in as a user")?;
-    let User { name, roles, .. } = current_user(context, timeout).await?;
-    if roles.iter().any(|grant| grant.project_id.is_empty()) {
-        return Ok(format!("{name} is an operator, and selects a project with each command's --project"));
+/// Ends the session that a login has replaced. The login has succeeded, so a failure is only a warning.
+pub(super) async fn end_replaced(session: Token, host: &str, ca: String, timeout: Duration) {
+    let tls = ClientTls { ca_pem: Some(ca.into_bytes()), token: Some(session), ..ClientTls::default() };
+    let log_out = async {
+        let channel = tls.endpoint(&url(host, photon_cluster::API_PORT))?.connect_lazy();
+        let mut client = UserSessionsClient::with_interceptor(channel, tls.bearer());
+        match client.log_out(request(Empty {}, timeout)).await {
+            Err(status) if status.code() != Code::Unauthenticated => Err(anyhow!(tls.explain(&status))),
+            _ => Ok(()),
+        }
+    };
+    if let Err(error) = log_out.await {
+        remark(&format!(
+            "warning: the previous session may still be valid: {error:#}; see: photon session list"
+        ));
     }
-    let find = |project: &str| {
-        roles.iter().find(|grant| grant.project_id == project || grant.project_name == project)
-    };
-    let grant = match requested {
-        Some(project) => Some(find(project).ok_or_else(|| {
-            Status::not_found(format!("{name} has no role in project {project:?}; see: photon whoami"))
-        })?),
-        None => session.scope().and_then(find).or_else(|| roles.first()),
-    };
-    let Some(RoleGrant { project_id, project_name, .. }) = grant else {
-        return Ok(format!("{name} has no role yet; ask an operator for one"));
-    };
-    let scoped = session.with_scope(project_id).context("the project's ID is malformed")?;
-    write_atomically(&context.token_file, scoped.expose())?;
-    Ok(format!("{name} works in project {project_name}"))
 }

@@ -14,6 +14,7 @@ use super::{
     check_response,
     rule::{self, Traffic},
 };
+use crate::convention::json;
 
 pub(super) const EXAMPLES: &str = "Examples:
   photon net access show
@@ -104,6 +105,7 @@ struct AccessRow {
     access: &'static str,
     traffic: String,
     /// Empty for all projects.
+    #[serde(flatten, serialize_with = "json::project_name")]
     project: String,
 }
 

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use photon_runtime::{
-    operator::{NonInteractive, confirm},
+    operator::NonInteractive,
     output::{Output, Row},
 };
 use prismnet_proto::v1::{
@@ -19,7 +19,7 @@ use super::{
     names::Names,
     parse,
 };
-use crate::outcome::report;
+use crate::{outcome::report, question::confirm, selection::list::ProjectRow};
 
 /// The maximum number of addresses in a table cell.
 const LISTED_MAX: usize = 4;
@@ -101,6 +101,12 @@ impl From<AddressGroup> for AddressGroupRow {
     }
 }
 
+impl ProjectRow for AddressGroupRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
+}
+
 impl Row for AddressGroupRow {
     const COLUMNS: &'static [&'static str] = &["ADDRESS GROUP", "ADDRESSES", "DESCRIPTION"];
 
@@ -140,7 +146,7 @@ pub(super) async fn run(command: AddressGroupCommand, session: &Session) -> Resu
         }
         AddressGroupCommand::List => {
             let rows: Vec<_> = list_all(session).await?.into_iter().map(AddressGroupRow::from).collect();
-            Ok(session.output.rows(&rows)?)
+            session.print_list(&rows).await
         }
         AddressGroupCommand::Show { group } => show(&group, session).await,
         AddressGroupCommand::Add(GroupAddresses { group, addresses, wait }) => {

@@ -17,9 +17,9 @@ use tokio::time::{Instant, sleep};
 use super::{NotApplied, Session, check_response};
 
 pub(super) const EXAMPLES: &str = "Examples:
-  photon net encryption on
+  photon net encryption enable
   photon net encryption show
-  photon net encryption off";
+  photon net encryption disable";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,13 +28,15 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// Test the tunnels between all nodes, then encrypt. Changes nothing if a node fails the test.
-    On {
+    #[command(alias = "on")]
+    Enable {
         /// WireGuard's UDP port on all nodes. Default: the previous one, initially 7789.
         #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
         port: Option<u16>,
     },
     /// Return to plain VXLAN, for which the LAN must be trusted.
-    Off,
+    #[command(alias = "off")]
+    Disable,
     /// Show the setting, and each node's public key and problems.
     Show,
 }
@@ -64,8 +66,8 @@ impl Row for NodeRow {
 
 pub(super) async fn run(command: Command, session: &Session) -> Result<()> {
     let status = match command {
-        Command::On { port } => set(true, port, session).await?,
-        Command::Off => set(false, None, session).await?,
+        Command::Enable { port } => set(true, port, session).await?,
+        Command::Disable => set(false, None, session).await?,
         Command::Show => get(session).await?,
     };
     print(status, session.output)

@@ -77,7 +77,7 @@ const LIST_HINTS: [(&str, &str); 10] = [
     ("there is no address group", "photon net address-group list"),
     ("there is no router", "photon net router list"),
     ("there is no floating IP", "photon net floating-ip list"),
-    ("there is no node", "photon net node list"),
+    ("there is no node", "photon node list --service net"),
     // Fallback for networks, and for resource kinds added by newer servers.
     ("", "photon net list"),
 ];

@@ -2,10 +2,7 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use photon_runtime::{
-    operator::{NonInteractive, confirm},
-    output::Row,
-};
+use photon_runtime::{operator::NonInteractive, output::Row};
 use prismnet_proto::v1::{
     CreateFloatingIpRequest, DeleteFloatingIpRequest, FloatingIp, FloatingIpSpec, ListFloatingIpsRequest,
     UpdateFloatingIpRequest,
@@ -18,7 +15,7 @@ use super::{
     change::{Wait, WriteOptions},
     check_response, collect_pages, network, parse, port,
 };
-use crate::outcome::report;
+use crate::{outcome::report, question::confirm, selection::list::ProjectRow};
 
 /// Subcommands for floating IPs.
 #[derive(Debug, Subcommand)]
@@ -46,7 +43,8 @@ pub(super) enum FloatingIpCommand {
         wait: Wait,
     },
     /// Release a floating IP for others to allocate. Asks for confirmation on a terminal.
-    Release {
+    #[command(alias = "release")]
+    Delete {
         /// Floating IP address or ID.
         address: String,
         /// Skip confirmation.
@@ -109,6 +107,12 @@ struct FloatingIpRow {
     updated_by: String,
 }
 
+impl ProjectRow for FloatingIpRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
+}
+
 impl Row for FloatingIpRow {
     const COLUMNS: &'static [&'static str] =
         &["FLOATING IP", "NETWORK", "PORT", "FIXED ADDRESS", "DESCRIPTION"];
@@ -152,7 +156,7 @@ pub(super) async fn run(command: FloatingIpCommand, session: &Session) -> Result
         }
         FloatingIpCommand::List => {
             let rows = rows(list_all(session).await?, session).await?;
-            Ok(session.output.rows(&rows)?)
+            session.print_list(&rows).await
         }
         FloatingIpCommand::Move { address, port, wait } => {
             let spec = FloatingIpSpec { port: Some(port), ..FloatingIpSpec::default() };
@@ -164,7 +168,7 @@ pub(super) async fn run(command: FloatingIpCommand, session: &Session) -> Result
             let response = update(&address, spec, session).await;
             show(check_response(response, || format!("{address} was not changed"))?, &wait, session).await
         }
-        FloatingIpCommand::Release { address, yes, write_options } => {
+        FloatingIpCommand::Delete { address, yes, write_options } => {
             confirm(
                 &format!("This releases {address}, which may then be allocated to another project."),
                 yes,

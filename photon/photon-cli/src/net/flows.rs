@@ -10,7 +10,11 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use super::{Session, check_response, names::Names, parse_duration, port};
-use crate::dns::display::format_utc;
+use crate::{
+    convention::json,
+    dns::display::format_utc,
+    selection::list::{ProjectRow, RowStream},
+};
 
 /// The polling interval of `--follow`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,7 +25,7 @@ pub(super) struct Flows {
     /// Filter by port name or ID.
     port: Option<String>,
     /// How far back to look, e.g. 30s, 10m, 2h or 7d.
-    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "10m")]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10m")]
     since: Duration,
     /// Show only denied traffic.
     #[arg(long)]
@@ -34,6 +38,7 @@ pub(super) struct Flows {
 /// A flow record, with the API's field names.
 #[derive(Debug, Serialize)]
 struct FlowRow {
+    #[serde(flatten, serialize_with = "json::node")]
     machine: String,
     unix_ms: i64,
     event: &'static str,
@@ -106,6 +111,12 @@ impl FlowRow {
     }
 }
 
+impl ProjectRow for FlowRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
+}
+
 impl Row for FlowRow {
     const COLUMNS: &'static [&'static str] =
         &["BEGAN (UTC)", "PORT", "ADDRESS", "FLOW", "STATE", "PACKETS", "BYTES", "RULE"];
@@ -173,6 +184,7 @@ pub(super) async fn run(args: Flows, session: &Session) -> Result<()> {
         ..ListFlowsRequest::default()
     };
     let mut records = Vec::new();
+    let mut stream = RowStream::default();
     let mut gaps = ReportedGaps::default();
     loop {
         let ListFlowsResponse { records: page, positions, has_more, lost_records, unanswered } =
@@ -180,7 +192,7 @@ pub(super) async fn run(args: Flows, session: &Session) -> Result<()> {
         request.positions = positions;
         if follow {
             for record in page {
-                session.output.item(&FlowRow::new(record, &ports))?;
+                stream.print(&FlowRow::new(record, &ports), &session.client, session.output).await?;
             }
         } else {
             records.extend(page);
@@ -197,7 +209,7 @@ pub(super) async fn run(args: Flows, session: &Session) -> Result<()> {
         }
         let rows: Vec<_> =
             latest_per_flow(records).into_iter().map(|record| FlowRow::new(record, &ports)).collect();
-        session.output.rows(&rows)?;
+        session.print_list(&rows).await?;
         print_warnings();
         return Ok(());
     }

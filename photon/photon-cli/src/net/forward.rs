@@ -9,6 +9,7 @@ use prismnet_proto::v1::{GetPortRequest, Port, PortForward, PortForwards, PortSp
 use serde::Serialize;
 
 use super::{Session, change::Wait, check_response, name_or_id, port};
+use crate::selection::list::ProjectRow;
 
 pub(super) const EXAMPLES: &str = "Examples:
   photon net forward add mail 25 587 993
@@ -46,6 +47,7 @@ pub(super) struct Selection {
 /// Output row for a range of forwarded ports.
 #[derive(Debug, Serialize)]
 struct ForwardRow {
+    project_id: String,
     port_id: String,
     port: String,
     /// The node whose addresses lead to the guest. Empty while the port is detached.
@@ -54,6 +56,12 @@ struct ForwardRow {
     first_port: u32,
     last_port: u32,
     guest_port: u32,
+}
+
+impl ProjectRow for ForwardRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
 }
 
 impl Row for ForwardRow {
@@ -96,7 +104,7 @@ fn parse(text: &str) -> Result<PortForward, String> {
 /// Runs a `photon net forward` subcommand.
 pub(super) async fn run(command: Command, session: &Session) -> Result<()> {
     let (selection, is_addition) = match command {
-        Command::List => return print(&port::list_all(session, "").await?, session),
+        Command::List => return print(&port::list_all(session, "").await?, session).await,
         Command::Add(selection) => (selection, true),
         Command::Remove(selection) => (selection, false),
     };
@@ -135,14 +143,15 @@ pub(super) async fn run(command: Command, session: &Session) -> Result<()> {
         let next = session.command(&["group", "allow", "GROUP", &traffic]);
         remark(&format!("the port's security groups must allow the clients, as with: {next}"));
     }
-    print(slice::from_ref(&updated), session)
+    print(slice::from_ref(&updated), session).await
 }
 
-fn print(ports: &[Port], session: &Session) -> Result<()> {
+async fn print(ports: &[Port], session: &Session) -> Result<()> {
     let mut rows = Vec::new();
     for port in ports {
         for &PortForward { protocol, first_port, last_port, guest_port } in &port.forwards {
             rows.push(ForwardRow {
+                project_id: port.project_id.clone(),
                 port_id: port.id.clone(),
                 port: name_or_id(&port.name, &port.id),
                 node: port.binding.as_ref().map(|binding| binding.machine.clone()).unwrap_or_default(),
@@ -153,7 +162,7 @@ fn print(ports: &[Port], session: &Session) -> Result<()> {
             });
         }
     }
-    Ok(session.output.rows(&rows)?)
+    session.print_list(&rows).await
 }
 
 #[cfg(test)]

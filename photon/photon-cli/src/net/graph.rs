@@ -8,7 +8,7 @@ mod text;
 mod topology;
 mod tree;
 
-use std::{fs, path::PathBuf};
+use std::{collections::BTreeSet, fs, path::PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
@@ -21,7 +21,7 @@ use self::{
     topology::{ResourceLists, Topology},
 };
 use super::{Session, check_response, floating_ip, network, port, router, subnet};
-use crate::outcome::report;
+use crate::{outcome::report, selection::list::find_names, service::name_or_id};
 
 /// Arguments of `photon net graph`.
 #[derive(Debug, Args)]
@@ -31,9 +31,13 @@ pub(super) struct Graph {
     svg: Option<PathBuf>,
 }
 
-/// Draws a project's networks, or those of all projects for an operator who omits `--project`.
+/// Draws a project's networks, or those of all projects for an operator who has selected none.
 pub(super) async fn run(Graph { svg }: Graph, session: &Session) -> Result<()> {
-    let topology = Topology::from(fetch_resources(session).await?);
+    let mut resources = fetch_resources(session).await?;
+    if svg.is_some() || session.output == Output::Table {
+        name_projects(&mut resources, session).await;
+    }
+    let topology = Topology::from(resources);
     let cards = Cards::from(&topology);
     match (svg, session.output) {
         (Some(file), _) => {
@@ -47,6 +51,24 @@ pub(super) async fn run(Graph { svg }: Graph, session: &Session) -> Result<()> {
             Ok(line(&format!("there are no networks; create one: {hint}"))?)
         }
         (None, Output::Table) => Ok(line(&tree::draw(&cards.cards))?),
+    }
+}
+
+/// Adds the project to the title of each network, if the drawing covers several.
+async fn name_projects(resources: &mut ResourceLists, session: &Session) {
+    let requested =
+        resources.networks.iter().filter(|network| resources.requested_network_ids.contains(&network.id));
+    let ids: BTreeSet<_> = requested.map(|network| network.project_id.as_str()).collect();
+    if ids.len() < 2 {
+        return;
+    }
+    let projects = find_names(ids, &session.client).await;
+    for network in &mut resources.networks {
+        network.name = format!(
+            "{} ({})",
+            name_or_id(&network.name, &network.id),
+            projects.name_or_id(&network.project_id)
+        );
     }
 }
 

@@ -1,15 +1,17 @@
 //! `photon net group`: manages security groups and their ingress and egress rules.
 
+mod disallow;
+
 use anyhow::Result;
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use photon_runtime::{
-    operator::{NonInteractive, confirm},
+    operator::NonInteractive,
     output::{Output, Row, line, remark},
 };
 use prismnet_proto::v1::{
-    AddRulesRequest, AddRulesResponse, CreateSecurityGroupRequest, DeleteRuleRequest,
-    DeleteSecurityGroupRequest, Direction, GetSecurityGroupRequest, ListRulesRequest,
-    ListSecurityGroupsRequest, Rule, RuleSpec, SecurityGroup, SecurityGroupSpec, UpdateSecurityGroupRequest,
+    AddRulesRequest, AddRulesResponse, CreateSecurityGroupRequest, DeleteSecurityGroupRequest, Direction,
+    GetSecurityGroupRequest, ListRulesRequest, ListSecurityGroupsRequest, Rule, RuleSpec, SecurityGroup,
+    SecurityGroupSpec, UpdateSecurityGroupRequest,
 };
 use serde::Serialize;
 use tonic::{Code, Response, Status};
@@ -22,7 +24,7 @@ use super::{
     partial_success_note,
     rule::{self, Remote, RuleRow, Traffic},
 };
-use crate::outcome::report;
+use crate::{outcome::report, question::confirm, selection::list::ProjectRow};
 
 /// Subcommands for security groups.
 #[derive(Debug, Subcommand)]
@@ -59,13 +61,7 @@ pub(super) enum GroupCommand {
     /// Add ingress or egress rules to a security group.
     Allow(Allow),
     /// Delete rules. Connections allowed only by them are dropped immediately.
-    Disallow {
-        /// Rule IDs, as shown by `photon net group show`.
-        #[arg(value_name = "RULE", required = true)]
-        rules: Vec<String>,
-        #[command(flatten)]
-        wait: Wait,
-    },
+    Disallow(disallow::Disallow),
 }
 
 /// Specification of a security group.
@@ -96,8 +92,8 @@ pub(super) struct Allow {
     /// optional type (icmp:8); all; or a protocol number.
     #[arg(value_parser = rule::traffic, required = true)]
     traffic: Vec<Traffic>,
-    /// Ingress source: a CIDR such as 10.0.0.0/8, group:NAME, addresses:NAME or all. Repeatable. Default:
-    /// all.
+    /// Ingress source: a CIDR such as 10.0.0.0/8, group:NAME, addresses:NAME, hosts or all. Repeatable.
+    /// Default: all.
     #[arg(long, value_name = "REMOTE", value_parser = rule::remote, value_delimiter = ',')]
     from: Vec<Remote>,
     /// Egress destination.
@@ -145,6 +141,12 @@ impl From<SecurityGroup> for GroupRow {
     }
 }
 
+impl ProjectRow for GroupRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
+}
+
 impl Row for GroupRow {
     const COLUMNS: &'static [&'static str] = &["SECURITY GROUP", "PROJECT", "DESCRIPTION"];
 
@@ -159,16 +161,9 @@ pub(super) async fn run(command: GroupCommand, session: &Session) -> Result<()> 
         GroupCommand::Create(args) => create(args, session).await,
         GroupCommand::List => {
             let rows: Vec<_> = list_all(session).await?.into_iter().map(GroupRow::from).collect();
-            Ok(session.output.rows(&rows)?)
+            session.print_list(&rows).await
         }
-        GroupCommand::Show { group } => {
-            let request =
-                GetSecurityGroupRequest { project: session.project(), security_group: group.clone() };
-            let response =
-                session.client.security_groups().get_security_group(session.request(request)).await;
-            show(check_response(response, || format!("security group {group} cannot be shown"))?, session)
-                .await
-        }
+        GroupCommand::Show { group } => show(find(&group, session).await?, session).await,
         GroupCommand::Update { group, naming, write_options } => {
             update(&group, naming, &write_options, session).await
         }
@@ -176,7 +171,7 @@ pub(super) async fn run(command: GroupCommand, session: &Session) -> Result<()> 
             delete(&group, yes, &write_options, session).await
         }
         GroupCommand::Allow(args) => allow(args, session).await,
-        GroupCommand::Disallow { rules, wait } => disallow(&rules, &wait, session).await,
+        GroupCommand::Disallow(args) => disallow::run(args, session).await,
     }
 }
 
@@ -214,17 +209,27 @@ async fn create(args: Create, session: &Session) -> Result<()> {
     show(group, session).await
 }
 
-/// Shows a security group with its rules.
-async fn show(group: SecurityGroup, session: &Session) -> Result<()> {
-    let rules = collect_pages(async |page_token| {
+async fn find(group: &str, session: &Session) -> Result<SecurityGroup> {
+    let request = GetSecurityGroupRequest { project: session.project(), security_group: group.to_owned() };
+    let response = session.client.security_groups().get_security_group(session.request(request)).await;
+    check_response(response, || format!("security group {group} cannot be shown"))
+}
+
+async fn list_rules(group: &SecurityGroup, session: &Session) -> Result<Vec<Rule>> {
+    collect_pages(async |page_token| {
         let project = session.project();
         let security_group = group.id.clone();
         let request = ListRulesRequest { project, security_group, page_size: 0, page_token };
         let response = session.client.security_groups().list_rules(session.request(request)).await;
         let page = check_response(response, || "the rules cannot be listed".to_owned())?;
         Ok((page.rules, page.next_page_token))
-    });
-    let mut rules = rules.await?;
+    })
+    .await
+}
+
+/// Shows a security group with its rules.
+async fn show(group: SecurityGroup, session: &Session) -> Result<()> {
+    let mut rules = list_rules(&group, session).await?;
     // IDs sort in creation order.
     rules.sort_by(|a, b| a.id.cmp(&b.id));
     let rules = rows(rules, session).await?;
@@ -287,11 +292,7 @@ async fn delete(group: &str, yes: bool, write_options: &WriteOptions, session: &
 
 async fn allow(args: Allow, session: &Session) -> Result<()> {
     let Allow { group, traffic, from, to, description, wait } = args;
-    let (direction, remotes) = match (from.is_empty(), to.is_empty()) {
-        (true, true) => (Direction::Ingress, vec![Remote::Any]),
-        (false, _) => (Direction::Ingress, from),
-        (true, false) => (Direction::Egress, to),
-    };
+    let (direction, remotes) = rule::direction(from, to);
     let mut rules = rule::specs(direction, &traffic, &remotes);
     rules.iter_mut().for_each(|rule| rule.description.clone_from(&description));
     let added_rules = match add(&group, rules.clone(), session).await {
@@ -340,20 +341,6 @@ async fn add_missing(group: &str, rules: Vec<RuleSpec>, session: &Session) -> Re
         }
     }
     Ok(added_rules)
-}
-
-async fn disallow(rules: &[String], wait: &Wait, session: &Session) -> Result<()> {
-    let mut version = 0;
-    for (deleted_count, rule) in rules.iter().enumerate() {
-        let request = DeleteRuleRequest { project: session.project(), rule: rule.clone() };
-        let response = session.client.security_groups().delete_rule(session.request(request)).await;
-        version = check_response(response, || {
-            format!("rule {rule} was not deleted{}", partial_success_note(deleted_count))
-        })?
-        .version;
-    }
-    session.wait_until_applied(version, wait).await?;
-    rules.iter().try_for_each(|rule| Ok(report(&format!("deleted rule {rule}"))?))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use anyhow::{Result, ensure};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use photon_runtime::{
-    operator::{NonInteractive, confirm},
+    operator::NonInteractive,
     output::{Row, remark},
 };
 use prismnet_proto::v1::{
@@ -22,7 +22,11 @@ use super::{
     names::Names,
     parse, subnet,
 };
-use crate::outcome::report;
+use crate::{
+    outcome::report,
+    question::confirm,
+    selection::{self, list::ProjectRow},
+};
 
 /// Specification of a network.
 #[derive(Debug, Args)]
@@ -206,6 +210,12 @@ impl NetworkRow {
     }
 }
 
+impl ProjectRow for NetworkRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
+}
+
 impl Row for NetworkRow {
     const COLUMNS: &'static [&'static str] =
         &["NETWORK", "PROJECT", "SUBNETS", "MTU", "KIND", "STATE", "DESCRIPTION"];
@@ -295,10 +305,13 @@ pub(super) async fn create(args: Create, session: &Session) -> Result<()> {
 
 /// Lists networks with their subnet CIDRs.
 pub(super) async fn list(session: &Session) -> Result<()> {
-    let networks = list_all(session, &session.project).await?;
+    let mut networks = list_all(session, &session.project).await?;
+    let mut shared = list_shared(session).await?;
+    shared.retain(|network| networks.iter().all(|own| own.id != network.id));
+    networks.extend(shared);
     let subnets = subnet::cidrs(session, "").await?;
     let rows: Vec<_> = networks.into_iter().map(|network| NetworkRow::new(network, &subnets)).collect();
-    Ok(session.output.rows(&rows)?)
+    session.print_list(&rows).await
 }
 
 /// Updates a network.
@@ -362,6 +375,17 @@ pub(super) async fn list_all(session: &Session, project: &str) -> Result<Vec<Net
         Ok((page.networks, page.next_page_token))
     })
     .await
+}
+
+/// Returns the shared and external networks that a project's list also shows. A request that names a project
+/// omits them, and so does a list with `--project`.
+pub(super) async fn list_shared(session: &Session) -> Result<Vec<Network>> {
+    if session.project.is_empty() || !selection::is_implicit() {
+        return Ok(Vec::new());
+    }
+    let mut networks = list_all(session, "").await?;
+    networks.retain(|network| network.shared || network.external);
+    Ok(networks)
 }
 
 /// Returns the names of all visible networks by ID, including those of other projects.

@@ -1,4 +1,4 @@
-//! `photon net node`: operator commands for the nodes that run PrismNET.
+//! The part of `photon node` for the nodes that run PrismNET.
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -11,12 +11,12 @@ use crate::outcome::report;
 
 /// Subcommands for nodes.
 #[derive(Debug, Subcommand)]
-pub(super) enum NodeCommand {
+pub(crate) enum NodeCommand {
     /// List nodes with their applied version and counts of failed ports and dropped packets.
     List,
     /// Remove a permanently lost node, so that changes no longer wait for it.
     Remove {
-        /// Node name, as shown by `photon net node list`.
+        /// Node name, as shown by `photon node list --service net`.
         node: String,
     },
 }
@@ -65,7 +65,7 @@ impl Row for NodeRow {
 }
 
 /// Runs a `photon net node` subcommand.
-pub(super) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
+pub(crate) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
     let mut client = session.client.nodes();
     match command {
         NodeCommand::List => {

@@ -4,7 +4,7 @@ pub(super) mod row;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use photon_runtime::operator::{NonInteractive, confirm};
+use photon_runtime::operator::NonInteractive;
 use prismnet_proto::v1::{
     AllowedAddress, AllowedAddresses, Binding, CreatePortRequest, DeletePortRequest, FixedIpSpec,
     FixedIpSpecs, ListPortsRequest, Port, PortSpec, UpdatePortRequest,
@@ -19,7 +19,7 @@ use super::{
     names::Names,
     network, parse, show,
 };
-use crate::outcome::report;
+use crate::{outcome::report, question::confirm};
 
 /// Subcommands for ports.
 #[derive(Debug, Subcommand)]
@@ -163,7 +163,7 @@ pub(super) async fn run(command: PortCommand, session: &Session) -> Result<()> {
         }
         PortCommand::List { network } => {
             let ports = list_all(session, &network).await?;
-            Ok(session.output.rows(&rows(ports, session).await?)?)
+            session.print_list(&rows(ports, session).await?).await
         }
         PortCommand::Show { port } => show::port(&port, session).await,
         PortCommand::Update(args) => update(args, session).await,

@@ -2,10 +2,7 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
-use photon_runtime::{
-    operator::{NonInteractive, confirm},
-    output::Row,
-};
+use photon_runtime::{operator::NonInteractive, output::Row};
 use prismnet_proto::v1::{
     ConnectSubnetRequest, CreateRouterRequest, DeleteRouterRequest, DisconnectSubnetRequest,
     GetRouterRequest, ListRoutersRequest, Route, Router, RouterInterface, RouterSpec, UpdateRouterRequest,
@@ -22,7 +19,7 @@ use super::{
     parse::{self, RouteRow},
     subnet,
 };
-use crate::outcome::report;
+use crate::{outcome::report, question::confirm, selection::list::ProjectRow};
 
 /// Subcommands for routers.
 #[derive(Debug, Subcommand)]
@@ -197,6 +194,12 @@ impl RouterRow {
     }
 }
 
+impl ProjectRow for RouterRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
+}
+
 impl Row for RouterRow {
     const COLUMNS: &'static [&'static str] =
         &["ROUTER", "SUBNETS", "EXTERNAL NETWORK", "EXTERNAL ADDRESS", "ROUTES", "STATE", "DESCRIPTION"];
@@ -221,7 +224,7 @@ pub(super) async fn run(command: RouterCommand, session: &Session) -> Result<()>
         RouterCommand::Create(args) => create(args, session).await,
         RouterCommand::List => {
             let rows = rows(list_all(session).await?, session).await?;
-            Ok(session.output.rows(&rows)?)
+            session.print_list(&rows).await
         }
         RouterCommand::Show { router } => {
             let request = GetRouterRequest { project: session.project(), router: router.clone() };

@@ -88,7 +88,9 @@ pub(super) fn remote(text: &str) -> Result<Remote, &'static str> {
     let expected = "expected a network, such as 10.0.0.0/8, group:NAME, addresses:NAME, hosts or all";
     let remote = match text.split_once(':') {
         _ if text == ALL => Remote::Any,
-        _ if text.eq_ignore_ascii_case("hosts") => Remote::Prefix { cidr: HOSTS.to_owned(), is_ipv6: false },
+        _ if text.eq_ignore_ascii_case("hosts") || text == "host" => {
+            Remote::Prefix { cidr: HOSTS.to_owned(), is_ipv6: false }
+        }
         Some(("group", name)) if !name.is_empty() => Remote::Group(name.to_owned()),
         Some(("addresses", name)) if !name.is_empty() => Remote::AddressGroup(name.to_owned()),
         _ => match text.parse::<IpAddr>() {
@@ -103,6 +105,15 @@ pub(super) fn remote(text: &str) -> Result<Remote, &'static str> {
         },
     };
     Ok(remote)
+}
+
+/// Returns the direction and the remote ends that `--from` and `--to` describe.
+pub(super) fn direction(from: Vec<Remote>, to: Vec<Remote>) -> (Direction, Vec<Remote>) {
+    match (from.is_empty(), to.is_empty()) {
+        (true, true) => (Direction::Ingress, vec![Remote::Any]),
+        (false, _) => (Direction::Ingress, from),
+        (true, false) => (Direction::Egress, to),
+    }
 }
 
 /// Returns the rules for every combination of traffic and remote. Duplicates are removed: for example, `icmp`

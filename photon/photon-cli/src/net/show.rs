@@ -16,6 +16,7 @@ use super::{
     port::{self, row::PortRow},
     subnet::{self, SubnetRow},
 };
+use crate::{convention::json, selection::hint};
 
 /// Maximum number of concurrent port status requests.
 const STATUS_CONCURRENCY: usize = 16;
@@ -26,7 +27,7 @@ pub(super) struct PortDetails {
     pub(super) port: PortRow,
     is_active: bool,
     findings: Vec<FindingRow>,
-    /// The project given on the command line, for use in suggested commands.
+    /// The project of suggested commands.
     #[serde(skip)]
     project: String,
 }
@@ -35,6 +36,7 @@ pub(super) struct PortDetails {
 struct FindingRow {
     is_well: bool,
     message: String,
+    #[serde(flatten, serialize_with = "json::nodes")]
     machines: Vec<String>,
 }
 
@@ -53,6 +55,7 @@ struct StatusRow {
     addresses: String,
     works: bool,
     why: String,
+    #[serde(flatten, serialize_with = "json::nodes")]
     machines: String,
 }
 
@@ -154,14 +157,11 @@ async fn fetch_status(port: &str, session: &Session) -> Result<GetPortStatusResp
     check_response(response, || format!("port {port} cannot be shown"))
 }
 
-fn port_details(
-    status: GetPortStatusResponse,
-    project: String,
-    networks: &Names,
-    groups: &Names,
-) -> PortDetails {
+fn port_details(status: GetPortStatusResponse, networks: &Names, groups: &Names) -> PortDetails {
+    let port = status.port.unwrap_or_default();
+    let project = hint::project_of(&port.project_id);
     PortDetails {
-        port: PortRow::new(status.port.unwrap_or_default(), networks, groups),
+        port: PortRow::new(port, networks, groups),
         is_active: status.is_active,
         findings: status.findings.into_iter().map(FindingRow::from).collect(),
         project,
@@ -173,7 +173,7 @@ pub(super) async fn fetch_port_details(port: &str, session: &Session) -> Result<
     let status = fetch_status(port, session).await?;
     let networks = network::names(session).await?;
     let groups = group::names(session).await?;
-    Ok(port_details(status, session.project(), &networks, &groups))
+    Ok(port_details(status, &networks, &groups))
 }
 
 /// Shows a port.
@@ -208,10 +208,7 @@ async fn fetch_network_details(network: Network, session: &Session) -> Result<Ne
     let groups = group::names(session).await?;
     let cidrs: Names = subnets.iter().map(|subnet| (subnet.id.clone(), subnet.cidr.clone())).collect();
     Ok(NetworkDetails {
-        ports: statuses
-            .into_iter()
-            .map(|status| port_details(status, session.project(), &networks, &groups))
-            .collect(),
+        ports: statuses.into_iter().map(|status| port_details(status, &networks, &groups)).collect(),
         subnets: subnets.into_iter().map(|subnet| SubnetRow::new(subnet, &networks)).collect(),
         network: NetworkRow::new(network, &cidrs),
     })
@@ -236,7 +233,7 @@ mod tests {
             ..Port::default()
         };
         let status = GetPortStatusResponse { port: Some(port), is_active, findings };
-        port_details(status, String::new(), &Names::default(), &Names::default())
+        port_details(status, &Names::default(), &Names::default())
     }
 
     fn lines(details: &PortDetails) -> String {

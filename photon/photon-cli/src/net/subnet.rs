@@ -3,10 +3,7 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use photon_runtime::{
-    operator::{NonInteractive, confirm},
-    output::Row,
-};
+use photon_runtime::{operator::NonInteractive, output::Row};
 use prismnet_proto::v1::{
     AddressRange, AddressRanges, CreateSubnetRequest, DeleteSubnetRequest, Ipv6Mode, ListSubnetsRequest,
     Route, Subnet, SubnetSpec, UpdateSubnetRequest,
@@ -22,7 +19,7 @@ use super::{
     network,
     parse::{self, RouteRow},
 };
-use crate::outcome::report;
+use crate::{outcome::report, question::confirm, selection::list::ProjectRow};
 
 /// Subcommands for subnets.
 #[derive(Debug, Subcommand)]
@@ -204,6 +201,12 @@ impl SubnetRow {
     }
 }
 
+impl ProjectRow for SubnetRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
+}
+
 impl Row for SubnetRow {
     const COLUMNS: &'static [&'static str] =
         &["SUBNET", "NETWORK", "CIDR", "GATEWAY", "RANGE", "DHCP", "DNS", "ROUTES"];
@@ -242,7 +245,7 @@ pub(super) async fn run(command: SubnetCommand, session: &Session) -> Result<()>
             let subnets = list_all(session, &network).await?;
             let networks = network::names(session).await?;
             let rows: Vec<_> = subnets.into_iter().map(|subnet| SubnetRow::new(subnet, &networks)).collect();
-            Ok(session.output.rows(&rows)?)
+            session.print_list(&rows).await
         }
         SubnetCommand::Update(args) => update(args, session).await,
         SubnetCommand::Delete { subnet, yes, write_options } => {
@@ -253,8 +256,20 @@ pub(super) async fn run(command: SubnetCommand, session: &Session) -> Result<()>
 
 /// Lists the subnets of `network`, or of all networks if it is empty.
 pub(super) async fn list_all(session: &Session, network: &str) -> Result<Vec<Subnet>> {
+    let mut subnets = list_in(&session.project, network, session).await?;
+    if network.is_empty() {
+        for shared in network::list_shared(session).await? {
+            if subnets.iter().all(|subnet| subnet.network_id != shared.id) {
+                subnets.extend(list_in("", &shared.id, session).await?);
+            }
+        }
+    }
+    Ok(subnets)
+}
+
+async fn list_in(project: &str, network: &str, session: &Session) -> Result<Vec<Subnet>> {
     collect_pages(async |page_token| {
-        let project = session.project();
+        let project = project.to_owned();
         let network = network.to_owned();
         let request = ListSubnetsRequest { project, network, page_size: 0, page_token };
         let response = session.client.subnets().list_subnets(session.request(request)).await;

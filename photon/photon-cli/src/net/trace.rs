@@ -10,6 +10,7 @@ use super::{
     Session, check_response,
     why::{Traffic, traffic},
 };
+use crate::convention::json;
 
 /// The packet to trace.
 #[derive(Debug, Args)]
@@ -34,6 +35,7 @@ struct TraceOutput {
 /// One forwarding decision on a node.
 #[derive(Debug, Serialize)]
 struct StepRow {
+    #[serde(flatten, serialize_with = "json::node")]
     machine: String,
     passes: bool,
     message: String,

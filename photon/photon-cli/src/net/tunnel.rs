@@ -8,13 +8,12 @@ use std::{
 use anyhow::{Context as _, Result};
 use clap::Args;
 use futures::{Stream, StreamExt as _, stream};
-use photon_runtime::output::bytes;
 use prismnet_proto::v1::{OpenTunnelRequest, OpenTunnelResponse};
 use tokio::sync::mpsc;
 use tonic::{Response, Status, Streaming};
 
 use super::{Session, check_response};
-use crate::connect::PrismNet;
+use crate::{connect::PrismNet, terminal::Filter};
 
 const CHUNK_BYTES: usize = 32 << 10;
 const CHUNK_QUEUE_CAPACITY: usize = 16;
@@ -65,8 +64,9 @@ pub(super) async fn run(target: Connect, session: &Session) -> Result<()> {
     let error_context = || format!("connection to {}:{} failed", target.port, target.number);
     let response = target.open(&session.client, &session.project, input).await;
     let mut output = check_response(response, error_context)?;
+    let mut filter = Filter::for_stdout();
     while let Some(message) = output.message().await.with_context(error_context)? {
-        bytes(&message.data)?;
+        filter.print(&message.data)?;
     }
     Ok(())
 }

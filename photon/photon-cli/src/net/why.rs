@@ -28,7 +28,7 @@ const ICMPV6: u32 = 58;
 /// The source, destination and traffic to check.
 #[derive(Debug, Args)]
 pub(super) struct Why {
-    /// Source: a port name, ID or address, an external address, `host` for the nodes, or lb:NAME for a load
+    /// Source: a port name, ID or address, an external address, `hosts` for the nodes, or lb:NAME for a load
     /// balancer.
     from: String,
     /// Destination. May be any address if the source is a port.

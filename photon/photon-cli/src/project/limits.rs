@@ -20,6 +20,7 @@ use crate::storage::parse_size;
 use crate::{
     connect::{FiberLb, FlashDns, LightningStor, PlasmaVmc, PrismNet},
     context::Context,
+    convention::json,
     output::{Output, Row, line, remark},
 };
 
@@ -28,6 +29,7 @@ use crate::{
 #[command(group = ArgGroup::new("limits").required(true).multiple(true))]
 pub(crate) struct Limit {
     /// Project name or ID.
+    #[arg(id = "subject", value_name = "PROJECT")]
     project: String,
     /// Maximum number of buckets.
     #[arg(long, value_name = "NUMBER", group = "limits")]
@@ -69,6 +71,7 @@ pub(crate) struct Limit {
 /// A project's usage and limit for one kind of resource.
 #[derive(Debug, Serialize)]
 struct QuotaRow {
+    #[serde(flatten, serialize_with = "json::project_name")]
     project: String,
     kind: String,
     /// Current usage. `None` if the limit has no cloud-wide usage figure.

@@ -4,19 +4,20 @@ use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use lightningstor_client::{Bucket, S3, S3Error};
 use photon_runtime::{
-    operator::{NonInteractive, confirm},
+    operator::NonInteractive,
     output::{Output, Row},
 };
 use serde::Serialize;
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::{
     clear::{Versions, clear},
     field_case::DualCaseFields,
     format_timestamp,
     local_cloud::{Cloud, with_s3},
-    rollback,
+    rollback, usage,
 };
-use crate::{connect::LightningStor, outcome::report};
+use crate::{connect::LightningStor, outcome::report, question::confirm, selection};
 
 /// Subcommands for buckets.
 #[derive(Debug, Subcommand)]
@@ -45,7 +46,7 @@ pub(crate) enum BucketCommand {
     Delete {
         /// Bucket name.
         bucket: String,
-        /// Delete all objects and their versions first. Asks for confirmation on a terminal.
+        /// Delete all objects and their versions first.
         #[arg(long, short, alias = "cascade")]
         recursive: bool,
         /// Also delete versions under a legal hold or a governance-mode retention.
@@ -73,6 +74,24 @@ impl Row for BucketRow {
     }
 }
 
+#[derive(Debug, Serialize)]
+struct ProjectBucketRow {
+    #[serde(flatten)]
+    bucket: DualCaseFields<BucketRow>,
+    project_id: String,
+    project_name: String,
+}
+
+impl Row for ProjectBucketRow {
+    const COLUMNS: &'static [&'static str] = &["BUCKET", "CREATED (UTC)", "PROJECT"];
+
+    fn cells(&self) -> Vec<String> {
+        let mut cells = self.bucket.cells();
+        cells.push(self.project_name.clone());
+        cells
+    }
+}
+
 /// Runs a `photon storage bucket` subcommand.
 pub(super) async fn run(
     command: BucketCommand,
@@ -81,6 +100,7 @@ pub(super) async fn run(
     output: Output,
 ) -> Result<()> {
     match command {
+        BucketCommand::List if selection::is_all_projects() => list_all_projects(client, output).await,
         BucketCommand::List => {
             let cloud = Cloud::open_read_only(client, context).await?;
             let listing = async { cloud.s3.buckets().await.context("the buckets cannot be listed") };
@@ -109,11 +129,8 @@ pub(super) async fn run(
         }
         BucketCommand::Rollback(args) => rollback::run(args, client, output).await,
         BucketCommand::Delete { bucket, recursive, bypass_locks, yes } => {
-            if recursive {
-                let warning =
-                    format!("This deletes bucket {bucket} with all objects in it and their versions.");
-                confirm(&warning, yes, NonInteractive::Done)?;
-            }
+            let contents = if recursive { " with all objects in it and their versions" } else { "" };
+            confirm(&format!("This deletes bucket {bucket}{contents}."), yes, NonInteractive::Done)?;
             let error_context = format!("bucket {bucket} was not deleted");
             let delete_bucket = async |s3: &S3| delete(s3, &bucket, recursive, bypass_locks).await;
             with_s3(client, context, &bucket, &error_context, delete_bucket).await?;
@@ -128,4 +145,19 @@ async fn delete(s3: &S3, bucket: &str, recursive: bool, bypass_locks: bool) -> R
         clear(s3, bucket, "", versions).await?;
     }
     s3.delete_bucket(bucket).await
+}
+
+/// S3 lists the buckets of one project, so this uses the control API.
+async fn list_all_projects(client: &LightningStor, output: Output) -> Result<()> {
+    let mut rows = Vec::new();
+    for bucket in usage::buckets(client).await? {
+        let created =
+            OffsetDateTime::from_unix_timestamp_nanos(i128::from(bucket.created_unix_ms) * 1_000_000)?;
+        rows.push(ProjectBucketRow {
+            bucket: DualCaseFields(BucketRow { name: bucket.name, creation_date: created.format(&Rfc3339)? }),
+            project_id: bucket.project,
+            project_name: bucket.project_name,
+        });
+    }
+    Ok(output.rows(&rows)?)
 }

@@ -6,12 +6,12 @@ use indicatif::HumanBytes;
 use lightningstor_proto::v1::{Disk, DiskState, DrainDiskRequest, RemoveDiskRequest};
 use photon_client::{reporter::Reporter, storage::disks};
 use photon_runtime::{
-    operator::{NonInteractive, confirm},
+    operator::NonInteractive,
     output::{Output, Row},
 };
 use serde::Serialize;
 
-use crate::{connect::LightningStor, outcome::report};
+use crate::{connect::LightningStor, outcome::report, question::confirm};
 
 /// Subcommands for disks.
 #[derive(Debug, Subcommand)]

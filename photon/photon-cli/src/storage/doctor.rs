@@ -84,7 +84,7 @@ async fn examine(
     Err(Status::unavailable("the server closed the stream without a result"))
 }
 
-/// Waits for the server's next response for at most `limit`, the user's `--timeout-s`.
+/// Waits for the server's next response for at most `limit`, the user's `--request-timeout`.
 async fn with_idle_timeout<T>(
     limit: Duration,
     response: impl Future<Output = Result<T, Status>>,
@@ -92,7 +92,7 @@ async fn with_idle_timeout<T>(
     let seconds = limit.as_secs();
     let timeout_status = |_elapsed| {
         Status::unavailable(format!(
-            "no response from the server for {seconds} s; raise --timeout-s to wait longer"
+            "no response from the server for {seconds} s; raise --request-timeout to wait longer"
         ))
     };
     timeout(limit, response).await.map_err(timeout_status)?

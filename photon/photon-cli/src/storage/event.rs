@@ -9,7 +9,11 @@ use photon_runtime::output::{Output, Row};
 use serde::Serialize;
 
 use super::webhook;
-use crate::{connect::LightningStor, outcome::report};
+use crate::{
+    connect::LightningStor,
+    outcome::report,
+    selection::list::{self, ProjectRow},
+};
 
 pub(super) const EXAMPLES: &str = "Examples:
   photon storage event add photos thumbnails --event 'ObjectCreated:*' --prefix uploads/ --suffix .jpg
@@ -61,6 +65,9 @@ pub(crate) struct Add {
 
 #[derive(Debug, Serialize)]
 struct SubscriptionRow {
+    /// Only in lists.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    project_id: String,
     bucket: String,
     id: String,
     webhook: String,
@@ -72,7 +79,13 @@ struct SubscriptionRow {
 
 impl From<Subscription> for SubscriptionRow {
     fn from(Subscription { id, bucket, webhook, events, prefix, suffix, format }: Subscription) -> Self {
-        Self { bucket, id, webhook, events, prefix, suffix, format }
+        Self { project_id: String::new(), bucket, id, webhook, events, prefix, suffix, format }
+    }
+}
+
+impl ProjectRow for SubscriptionRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
     }
 }
 
@@ -110,12 +123,15 @@ pub(super) async fn run(command: EventCommand, client: &LightningStor, output: O
             Ok(output.row(&SubscriptionRow::from(subscription.into_inner()))?)
         }
         EventCommand::List { bucket } => {
-            let subscriptions =
-                webhook::list(client).await?.into_iter().flat_map(|webhook| webhook.subscriptions);
-            let mut rows: Vec<_> = subscriptions.map(SubscriptionRow::from).collect();
+            let mut rows = Vec::new();
+            for webhook in webhook::list(client).await? {
+                for subscription in webhook.subscriptions {
+                    rows.push(SubscriptionRow { project_id: webhook.project.clone(), ..subscription.into() });
+                }
+            }
             rows.retain(|row| bucket.as_ref().is_none_or(|bucket| row.bucket == *bucket));
             rows.sort_by(|first, second| first.bucket.cmp(&second.bucket));
-            Ok(output.rows(&rows)?)
+            list::print(&rows, client, output).await
         }
         EventCommand::Remove { bucket, id } => {
             let request =

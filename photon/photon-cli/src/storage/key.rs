@@ -20,7 +20,8 @@ use serde::Serialize;
 
 use super::{profile, project_label, read_secret};
 use crate::{
-    connect::LightningStor, outcome::report, service::duration::parse_duration, timestamp::format_time,
+    connect::LightningStor, convention::json, outcome::report, selection::lookup::Project,
+    service::duration::parse_duration, timestamp::format_time,
 };
 
 /// Subcommands for access keys.
@@ -133,6 +134,7 @@ impl CreatedKey {
 struct KeyRow {
     id: String,
     /// The project's id.
+    #[serde(flatten, serialize_with = "json::project_id")]
     project: String,
     project_name: String,
     comment: String,
@@ -323,6 +325,11 @@ async fn list(client: &LightningStor) -> Result<Vec<KeyRow>> {
             return Ok(rows);
         }
     }
+}
+
+pub(crate) async fn project_of_key(client: &LightningStor, id: &str) -> Result<Option<Project>> {
+    let key = list(client).await?.into_iter().find(|key| key.id == id);
+    Ok(key.map(|key| Project { id: key.project, name: key.project_name }))
 }
 
 #[cfg(test)]

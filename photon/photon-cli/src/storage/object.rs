@@ -15,7 +15,7 @@ use anyhow::{Result, ensure};
 use clap::Subcommand;
 use lightningstor_client::{Listed, ObjectRef, Pages, S3, S3Error};
 use photon_runtime::{
-    operator::{Misuse, NonInteractive, confirm},
+    operator::{Misuse, NonInteractive},
     output::{Output, Row},
 };
 use serde::Serialize;
@@ -26,7 +26,7 @@ use super::{
     format_timestamp,
     local_cloud::{Cloud, with_s3},
 };
-use crate::{connect::LightningStor, outcome::report};
+use crate::{connect::LightningStor, outcome::report, question::confirm};
 
 /// Subcommands for objects.
 #[derive(Debug, Subcommand)]
@@ -50,7 +50,7 @@ pub(crate) enum ObjectCommand {
         /// The object: BUCKET/KEY.
         #[arg(value_name = "BUCKET/KEY")]
         object: String,
-        /// Delete all objects under this path. Asks for confirmation on a terminal.
+        /// Delete all objects under this path.
         #[arg(long, short)]
         recursive: bool,
         /// Skip confirmation.
@@ -116,6 +116,8 @@ pub(super) async fn run(
                 let message =
                     format!("{object} is not an object; to delete everything under it, add --recursive");
                 return Err(Misuse(message).into());
+            } else {
+                confirm(&format!("This deletes object {bucket}/{key}."), yes, NonInteractive::Done)?;
             }
             let error_context = format!("{bucket}/{key} was not deleted");
             if recursive {

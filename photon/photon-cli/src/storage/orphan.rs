@@ -5,13 +5,13 @@ use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use lightningstor_proto::v1::{Orphan, OrphanAction, ResolveOrphansRequest};
 use photon_runtime::{
-    operator::{NonInteractive, confirm},
+    operator::NonInteractive,
     output::{Output, Row},
 };
 use serde::Serialize;
 use tonic::Status;
 
-use crate::{connect::LightningStor, timestamp::format_time};
+use crate::{connect::LightningStor, question::confirm, timestamp::format_time};
 
 /// Subcommands for orphans.
 #[derive(Debug, Subcommand)]

@@ -20,7 +20,7 @@ use photon_runtime::{
 use serde_json::{Map, Value, json};
 
 use super::local_cloud::{Cloud, with_s3};
-use crate::{connect::LightningStor, outcome::report};
+use crate::{connect::LightningStor, outcome::report, selection::hint};
 
 /// S3 subresource names.
 const POLICY: &str = "policy";
@@ -111,13 +111,13 @@ pub(super) async fn run(command: PolicyCommand, client: &LightningStor, context:
             let (address, has_other_public_grants) =
                 with_s3(client, context, &bucket, &error_context, operation).await?;
             if has_other_public_grants {
-                remark(&format!(
+                remark(&hint::qualify(&format!(
                     "warning: other policy statements also grant public access: photon storage policy show {bucket}"
-                ));
+                )));
             }
-            Ok(report(&format!(
+            Ok(report(&hint::qualify(&format!(
                 "objects under {address} are now public\nto undo: photon storage policy private {bucket}"
-            ))?)
+            )))?)
         }
         PolicyCommand::Acls { bucket, mode } => {
             let request = client.request(SetBucketAclsRequest { bucket: bucket.clone(), acls: mode.clone() });

@@ -23,7 +23,8 @@ pub(crate) enum QuotaCommand {
         objects: Option<u64>,
     },
     /// Remove a bucket's quota.
-    Remove {
+    #[command(alias = "remove")]
+    Delete {
         /// Bucket name.
         bucket: String,
     },
@@ -33,7 +34,7 @@ pub(crate) enum QuotaCommand {
 pub(super) async fn run(command: QuotaCommand, client: &LightningStor) -> Result<()> {
     let (bucket, quota, action) = match command {
         QuotaCommand::Set { bucket, size, objects } => (bucket, Some(Quota { bytes: size, objects }), "set"),
-        QuotaCommand::Remove { bucket } => (bucket, None, "removed"),
+        QuotaCommand::Delete { bucket } => (bucket, None, "removed"),
     };
     let request = client.request(SetBucketQuotaRequest { bucket: bucket.clone(), quota });
     let response = client.buckets().set_bucket_quota(request).await;

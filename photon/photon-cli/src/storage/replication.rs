@@ -9,7 +9,7 @@ use lightningstor_proto::v1::{
 };
 use photon_backup::{Location, S3Options};
 use photon_runtime::{
-    operator::{Misuse, NonInteractive, confirm},
+    operator::{Misuse, NonInteractive},
     output::{Output, Row, remark},
     read_text,
 };
@@ -17,13 +17,21 @@ use serde::Serialize;
 use tonic::Code;
 
 use super::usage;
-use crate::{connect::LightningStor, outcome::report};
+use crate::{
+    connect::LightningStor,
+    outcome::report,
+    question::confirm,
+    selection::{
+        hint,
+        list::{self, ProjectRow},
+    },
+};
 
 pub(super) const EXAMPLES: &str = "Examples:
   photon storage replication set photos s3://offsite --endpoint https://minio.example.org:9000 --access-key ada --secret-key-file ada.secret
   photon storage replication status
   photon storage replication resume photos
-  photon storage replication remove photos";
+  photon storage replication delete photos";
 /// The server caps its count of pending objects at this value.
 const PENDING_MAX: u64 = 1_000;
 const PAUSED: &str = "paused";
@@ -71,8 +79,8 @@ pub(crate) enum ReplicationCommand {
         yes: bool,
     },
     /// Stop replicating a bucket. The target keeps its objects. Operators only.
-    #[command(alias = "delete")]
-    Remove {
+    #[command(alias = "remove")]
+    Delete {
         /// Source bucket.
         bucket: String,
     },
@@ -80,6 +88,7 @@ pub(crate) enum ReplicationCommand {
 
 #[derive(Debug, Serialize)]
 struct StatusRow {
+    project_id: String,
     bucket: String,
     target: String,
     keeps_deleted: bool,
@@ -113,6 +122,7 @@ impl StatusRow {
         };
         let target = format!("{endpoint}/{bucket}/{prefix}");
         Some(Self {
+            project_id: source.project,
             bucket: source.name,
             target,
             keeps_deleted,
@@ -123,6 +133,12 @@ impl StatusRow {
             error,
             retained_objects,
         })
+    }
+}
+
+impl ProjectRow for StatusRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
     }
 }
 
@@ -160,13 +176,13 @@ pub(super) async fn run(command: ReplicationCommand, client: &LightningStor, out
                 .await
                 .is_ok_and(|rows| rows.iter().any(|row| row.state == PAUSED))
             {
-                return Ok(report(&format!(
+                return Ok(report(&hint::qualify(&format!(
                     "the target is set, but still paused; run: photon storage replication resume {bucket}"
-                ))?);
+                )))?);
             }
-            Ok(report(&format!(
+            Ok(report(&hint::qualify(&format!(
                 "replicating {bucket} to {location}; see: photon storage replication status"
-            ))?)
+            )))?)
         }
         ReplicationCommand::Status { bucket } => {
             let rows = status(client, bucket.as_deref()).await?;
@@ -176,7 +192,7 @@ pub(super) async fn run(command: ReplicationCommand, client: &LightningStor, out
                     row.bucket, row.retained_objects
                 ));
             }
-            Ok(output.rows(&rows)?)
+            list::print(&rows, client, output).await
         }
         ReplicationCommand::Pause { bucket } => {
             let request = client.request(PauseReplicationRequest { bucket: bucket.clone() });
@@ -189,7 +205,7 @@ pub(super) async fn run(command: ReplicationCommand, client: &LightningStor, out
             rows.retain(|row| !all || row.state == PAUSED);
             resume(client, rows, yes).await
         }
-        ReplicationCommand::Remove { bucket } => {
+        ReplicationCommand::Delete { bucket } => {
             let request = client.request(DeleteBucketReplicationRequest { bucket: bucket.clone() });
             client
                 .buckets()
@@ -233,7 +249,9 @@ async fn resume(client: &LightningStor, rows: Vec<StatusRow>, yes: bool) -> Resu
         );
         response.with_context(|| format!("could not resume the replication of {bucket}"))?;
     }
-    Ok(report(&format!("resumed the replication of {names}; see: photon storage replication status"))?)
+    Ok(report(&hint::qualify(&format!(
+        "resumed the replication of {names}; see: photon storage replication status"
+    )))?)
 }
 
 /// Builds the replication target from the arguments, and returns it with its secret key.

@@ -4,13 +4,15 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use lightningstor_proto::v1::{RollBackBucketRequest, protection_client::ProtectionClient};
 use photon_runtime::{
-    operator::{NonInteractive, confirm},
+    operator::NonInteractive,
     output::{Output, Row},
 };
 use serde::Serialize;
 
 use super::Progress;
-use crate::{audit::parse_time, connect::LightningStor, outcome::report, timestamp::format_time};
+use crate::{
+    audit::parse_time, connect::LightningStor, outcome::report, question::confirm, timestamp::format_time,
+};
 
 /// The arguments of a rollback.
 #[derive(Debug, Args)]

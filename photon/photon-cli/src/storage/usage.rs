@@ -8,12 +8,13 @@ use serde::Serialize;
 use tonic::Status;
 
 use super::project_label;
-use crate::connect::LightningStor;
+use crate::{connect::LightningStor, convention::json, selection::lookup::Project};
 
 #[derive(Debug, Serialize)]
 struct UsageRow {
     name: String,
     /// The project's id.
+    #[serde(flatten, serialize_with = "json::project_id")]
     project: String,
     project_name: String,
     created_unix_ms: i64,
@@ -90,4 +91,9 @@ pub(super) async fn buckets(client: &LightningStor) -> Result<Vec<Bucket>> {
             return Ok(rows);
         }
     }
+}
+
+pub(crate) async fn project_of_bucket(client: &LightningStor, name: &str) -> Result<Option<Project>> {
+    let bucket = buckets(client).await?.into_iter().find(|bucket| bucket.name == name);
+    Ok(bucket.map(|bucket| Project { id: bucket.project, name: bucket.project_name }))
 }

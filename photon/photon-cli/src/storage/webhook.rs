@@ -14,7 +14,7 @@ use photon_runtime::{
 use serde::Serialize;
 
 use super::{project_label, read_secret};
-use crate::{connect::LightningStor, outcome::report, timestamp::format_time};
+use crate::{connect::LightningStor, convention::json, outcome::report, timestamp::format_time};
 
 pub(super) const EXAMPLES: &str = "Examples:
   photon storage webhook set thumbnails --url https://app.example.org/s3-events --token-file token.txt
@@ -64,6 +64,7 @@ pub(crate) struct Set {
 #[derive(Debug, Serialize)]
 struct WebhookRow {
     name: String,
+    #[serde(flatten, serialize_with = "json::project_id")]
     project: String,
     project_name: String,
     origin: String,

@@ -1,5 +1,7 @@
 //! Join tokens, which admit new nodes to the cloud.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use clap::Args;
 use photon_client::operations::tokens::{self, JOIN_MINUTES_DEFAULT, JOIN_MINUTES_MAX, JOIN_USES_MAX};
@@ -14,6 +16,8 @@ use serde::Serialize;
 
 use super::not_found;
 use crate::{
+    convention::json,
+    failure::Misuse,
     output::{Output, Row, line, remark},
     route::Route,
 };
@@ -28,8 +32,8 @@ pub(crate) struct JoinTokenOptions {
     /// Number of nodes that may join with the token.
     #[arg(long, requires = "join", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(JOIN_USES_MAX)))]
     uses: u32,
-    /// Minutes until the join token expires.
-    #[arg(long, requires = "join", value_name = "N", default_value_t = JOIN_MINUTES_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=i64::from(JOIN_MINUTES_MAX)))]
+    /// The released form of --expires-in.
+    #[arg(long, hide = true, conflicts_with = "expires_in", requires = "join", value_name = "N", default_value_t = JOIN_MINUTES_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=i64::from(JOIN_MINUTES_MAX)))]
     minutes: u32,
 }
 
@@ -37,14 +41,21 @@ pub(crate) struct JoinTokenOptions {
 struct CreatedJoinToken {
     token: String,
     uses: u32,
+    #[serde(flatten, serialize_with = "json::lifetime_s")]
     minutes: u32,
     voter: bool,
 }
 
 /// Creates a join token and prints the command to run on the new node. Fails in a single-node cloud that
 /// advertises no address.
-pub(super) async fn create(options: &JoinTokenOptions, route: &Route, output: Output) -> Result<()> {
+pub(super) async fn create(
+    options: &JoinTokenOptions,
+    lifetime: Option<Duration>,
+    route: &Route,
+    output: Output,
+) -> Result<()> {
     let JoinTokenOptions { voter, uses, minutes } = *options;
+    let minutes = lifetime.map_or(Ok(minutes), whole_minutes)?;
     let request = CreateJoinTokenRequest { voter, uses, minutes };
     let token: JoinToken = match route {
         Route::Api(api) => {
@@ -73,10 +84,22 @@ pub(super) async fn create(options: &JoinTokenOptions, route: &Route, output: Ou
     Ok(())
 }
 
+fn whole_minutes(lifetime: Duration) -> Result<u32, Misuse> {
+    let seconds = lifetime.as_secs();
+    let minutes = u32::try_from(seconds / 60).unwrap_or(u32::MAX);
+    if !seconds.is_multiple_of(60) || !(1..=JOIN_MINUTES_MAX).contains(&minutes) {
+        return Err(Misuse(format!(
+            "--expires-in: a join token takes whole minutes, from 1m to {JOIN_MINUTES_MAX}m"
+        )));
+    }
+    Ok(minutes)
+}
+
 #[derive(Debug, Serialize)]
 struct JoinRow {
     id: String,
     uses: u32,
+    #[serde(flatten, serialize_with = "json::lifetime_s")]
     minutes: u64,
     voter: bool,
 }

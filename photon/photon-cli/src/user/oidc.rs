@@ -24,7 +24,7 @@ pub(crate) const EXAMPLES: &str = "Examples:
   photon oidc set --issuer https://id.example.org --client-id photon --client-secret-file secret.txt
   photon role grant editor --group developers --project shop
   photon oidc show
-  photon oidc remove";
+  photon oidc delete";
 /// How long a voter may wait for the provider's discovery document and keys.
 const DISCOVERY_TIME: Duration = Duration::from_secs(10);
 
@@ -35,7 +35,8 @@ pub(crate) enum Command {
     /// Show the provider, without its client secret.
     Show,
     /// Remove the provider, and end the sessions of its users.
-    Remove {
+    #[command(alias = "remove")]
+    Delete {
         /// Skip confirmation.
         #[arg(long)]
         yes: bool,
@@ -139,7 +140,7 @@ pub(crate) async fn run(
             client.set_provider(request(message, voter.timeout + DISCOVERY_TIME)).await?
         }
         Command::Show => client.get_provider(voter.request(Empty {})).await?,
-        Command::Remove { yes } => {
+        Command::Delete { yes } => {
             confirm("This ends the sessions of the provider's users.", yes, NonInteractive::Done)?;
             client.remove_provider(voter.request(Empty {})).await?;
             return Ok(report("removed the provider")?);

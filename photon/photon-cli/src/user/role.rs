@@ -11,8 +11,10 @@ use serde::Serialize;
 use super::{Voter, non_empty};
 use crate::{
     context,
+    convention::json,
     outcome::report,
     output::{Output, Row},
+    selection,
 };
 
 pub(crate) const EXAMPLES: &str = "Examples:
@@ -45,7 +47,7 @@ pub(crate) struct Assignment {
     /// A group of the OIDC provider, exactly as in its claim.
     #[arg(long, value_name = "NAME", group = "holder")]
     group: Option<String>,
-    /// Project name or ID. Default: the `default` project.
+    /// Project name or ID. Default: the selected project, else `default`.
     #[arg(long, value_name = "NAME")]
     project: Option<String>,
 }
@@ -65,6 +67,7 @@ enum Role {
 pub(super) struct Grant {
     role: String,
     /// The project's ID.
+    #[serde(flatten, serialize_with = "json::project_id")]
     pub(super) project: Option<String>,
     pub(super) project_name: Option<String>,
     group: Option<String>,
@@ -122,6 +125,7 @@ pub(crate) async fn run(
 
 async fn change(voter: &Voter, assignment: Assignment, is_granted: bool) -> Result<()> {
     let Assignment { role, user, group, project } = assignment;
+    let project = project.or_else(selection::project);
     let place = match role {
         Role::Operator => "the cloud".to_owned(),
         Role::Viewer | Role::Editor => format!("project {}", project.as_deref().unwrap_or(DEFAULT_PROJECT)),
@@ -160,5 +164,9 @@ async fn list(voter: &Voter) -> Result<Vec<RoleRow>> {
     }
     let settings = voter.single_sign_on().get_provider(voter.request(Empty {})).await?.into_inner();
     rows.extend(settings.group_roles.into_iter().map(|grant| RoleRow { user: None, grant: grant.into() }));
+    rows.retain(|row| {
+        let id = row.grant.project.as_deref().unwrap_or_default();
+        selection::includes(id, row.grant.project_name.as_deref().unwrap_or_default())
+    });
     Ok(rows)
 }

@@ -13,6 +13,7 @@ use crate::{
     login,
     outcome::report,
     output::{Output, Row, remark},
+    selection,
     service::collect_pages,
     timestamp::format_time,
 };
@@ -113,7 +114,11 @@ pub(crate) async fn whoami(context: Option<&str>, output: Output, timeout_s: u64
     let project = login::session::current_project(&voter.context);
     let current = user.roles.iter().find(|grant| grant.project == project || grant.project_name == project);
     let is_operator = user.roles.iter().any(|grant| grant.project.is_none());
-    if let Some(name) = current.and_then(|grant| grant.project_name.as_ref()).filter(|_| !is_operator) {
+    let name = match is_operator {
+        true => selection::project().and_then(|_| selection::name()),
+        false => current.and_then(|grant| grant.project_name.clone()),
+    };
+    if let Some(name) = name {
         remark(&format!("The current project is {name}. Change it with: photon login --project NAME"));
     }
     Ok(())

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use photon_runtime::{
-    operator::{NonInteractive, confirm},
-    output::Row,
-};
+use photon_runtime::{operator::NonInteractive, output::Row};
 use plasmavmc_proto::v1;
 use serde::Serialize;
 
 use super::{Session, check_response, launch, parse::format_size, parse_duration, transfer};
-use crate::{connect::PrismNet, dns::display::format_utc, outcome::report};
+use crate::{
+    connect::PrismNet, dns::display::format_utc, outcome::report, question::confirm,
+    selection::list::ProjectRow,
+};
 
 #[derive(Debug, Args)]
 pub(super) struct Backups {
@@ -61,7 +61,7 @@ enum BackupCommand {
         /// Instance name or ID.
         instance: String,
         /// Backup interval, e.g. 6h or 1d.
-        #[arg(long, value_name = "TIME", value_parser = parse_duration, required_unless_present = "off")]
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration, required_unless_present = "off")]
         every: Option<Duration>,
         /// Number of scheduled backups to keep.
         #[arg(long, value_name = "NUMBER", default_value_t = 7)]
@@ -96,7 +96,7 @@ pub(super) async fn run(
         BackupCommand::List { instance } => {
             let request = v1::ListBackupsRequest { instance: instance.unwrap_or_default(), ..list_request };
             let rows = list(request, session).await?;
-            Ok(session.output.rows(&rows)?)
+            session.print_list(&rows).await
         }
         BackupCommand::Restore { backup, kernel, options } => {
             let source = kernel.map(v1::create_instance_request::Source::Image);
@@ -167,6 +167,12 @@ struct BackupRow {
     transferred_bytes: u64,
     is_scheduled: bool,
     created_unix_ms: i64,
+}
+
+impl ProjectRow for BackupRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
 }
 
 impl Row for BackupRow {

@@ -1,4 +1,4 @@
-//! `photon vm log` and `photon vm console`: reads an instance's serial console output, or attaches to it
+//! `photon vm logs` and `photon vm console`: reads an instance's serial console output, or attaches to it
 //! interactively.
 
 use std::{
@@ -25,14 +25,14 @@ use tokio::{
 use tonic::Request;
 
 use super::{Session, check_response, errors};
-use crate::{failure::Misuse, storage::parse_size};
+use crate::{failure::Misuse, storage::parse_size, terminal::Filter};
 
 /// Ctrl-], as in telnet and virsh.
 const DETACH_KEY: u8 = 0x1d;
 /// Maximum number of input chunks waiting to be sent.
 const INPUT_QUEUE_CAPACITY: usize = 64;
 
-/// Arguments of `photon vm log`.
+/// Arguments of `photon vm logs`.
 #[derive(Debug, Args)]
 pub(super) struct Log {
     /// Instance name or ID.
@@ -56,11 +56,12 @@ pub(super) async fn log(Log { instance, follow, last }: Log, session: &Session) 
     let error_context = || format!("the log of instance {instance} cannot be read");
     let response = session.client.consoles().read_console(Request::new(request)).await;
     let mut output = check_response(response, error_context)?;
+    let mut filter = Filter::for_stdout();
     let print = async {
         while let Some(chunk) =
             output.message().await.map_err(|status| errors::TRANSLATION.explain(status))?
         {
-            bytes(&chunk.data)?;
+            filter.print(&chunk.data)?;
         }
         anyhow::Ok(())
     };
@@ -102,7 +103,7 @@ impl Drop for RawModeGuard {
 /// a terminal.
 pub(super) async fn open(instance: &str, session: &Session) -> Result<()> {
     if !io::stdin().is_terminal() {
-        let log = session.command(&["log", instance]);
+        let log = session.command(&["logs", instance]);
         let exec = session.command(&["exec", instance]);
         let message = format!("a console needs a terminal; without one: {log}, or {exec} -- PROGRAM");
         return Err(Misuse(message).into());

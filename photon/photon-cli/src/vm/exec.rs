@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use photon_runtime::{
     operator::with_progress,
-    output::{Output, bytes, line, remark},
+    output::{Output, line, remark},
 };
 use plasmavmc_proto::v1::{RunProgramRequest, RunProgramResponse};
 use serde::Serialize;
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use tonic::{Code, Response, Status};
 
 use super::{Session, check_response, parse_duration};
-use crate::failure::GuestExit;
+use crate::{failure::ProgramExit, terminal::Filter};
 
 const AGENT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -28,10 +28,10 @@ pub(super) struct Exec {
     /// Instance name or ID.
     instance: String,
     /// Command timeout, up to 1h.
-    #[arg(long, alias = "patience", value_name = "TIME", value_parser = parse_duration, default_value = "60s")]
+    #[arg(long, alias = "patience", value_name = "DURATION", value_parser = parse_duration, default_value = "60s")]
     timeout: Duration,
     /// How long to wait for the guest agent, which starts at boot.
-    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "60s")]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "60s")]
     wait: Duration,
     /// Pass stdin to the command.
     #[arg(long)]
@@ -57,7 +57,7 @@ impl From<RunProgramResponse> for ExecOutput {
     }
 }
 
-/// Runs a program and prints its output. Fails with [`GuestExit`] if its exit code is not 0.
+/// Runs a program and prints its output. Fails with [`ProgramExit`] if its exit code is not 0.
 pub(super) async fn run(args: Exec, session: &Session) -> Result<()> {
     let Exec { instance, timeout, wait, stdin: has_input, argv } = args;
     let mut input = Vec::new();
@@ -81,7 +81,7 @@ pub(super) async fn run(args: Exec, session: &Session) -> Result<()> {
     if is_truncated {
         remark("the rest of its output was truncated");
     }
-    if exit_code == 0 { Ok(()) } else { Err(GuestExit(exit_code).into()) }
+    if exit_code == 0 { Ok(()) } else { Err(ProgramExit(exit_code).into()) }
 }
 
 /// Runs the program through the guest agent, retrying for up to `wait` until the agent is available.
@@ -117,8 +117,8 @@ fn print(response: RunProgramResponse, output: Output) -> Result<()> {
         return Ok(line(&serde_json::to_string_pretty(&ExecOutput::from(response))?)?);
     }
     // If stderr is closed, the error cannot be reported anyway.
-    drop(stderr().lock().write_all(&response.error_output));
-    Ok(bytes(&response.output)?)
+    drop(stderr().lock().write_all(&Filter::new(&stderr()).apply(&response.error_output)));
+    Ok(Filter::for_stdout().print(&response.output)?)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use plasmavmc_proto::v1::{
 use serde::Serialize;
 
 use super::{Session, check_response, collect_pages, instance, name_or_id, names::Names};
-use crate::outcome::report;
+use crate::{outcome::report, selection::list::ProjectRow};
 
 /// Subcommands for groups.
 #[derive(Debug, Subcommand)]
@@ -95,6 +95,12 @@ impl GroupRow {
     }
 }
 
+impl ProjectRow for GroupRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
+}
+
 impl Row for GroupRow {
     const COLUMNS: &'static [&'static str] = &["GROUP", "RULE", "PLACE", "INSTANCES", "USED BY"];
 
@@ -138,7 +144,7 @@ pub(super) async fn run(command: GroupCommand, session: &Session) -> Result<()> 
         GroupCommand::List => {
             let instances = instance::names(session).await?;
             let groups = list_all(session).await?.into_iter().map(|group| GroupRow::new(group, &instances));
-            Ok(session.output.rows(&groups.collect::<Vec<_>>())?)
+            session.print_list(&groups.collect::<Vec<_>>()).await
         }
         GroupCommand::Delete { group, force } => {
             let request = DeleteGroupRequest { project: session.project(), group: group.clone(), force };

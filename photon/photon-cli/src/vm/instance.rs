@@ -4,10 +4,7 @@ pub(super) mod row;
 
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args};
-use photon_runtime::{
-    operator::{NonInteractive, confirm},
-    output::remark,
-};
+use photon_runtime::{operator::NonInteractive, output::remark};
 use plasmavmc_proto::v1::{
     DeleteInstanceRequest, GetInstanceRequest, Instance, Power, Tags, UpdateInstanceRequest,
     UpdateVolumeRequest,
@@ -25,7 +22,7 @@ use super::{
     parse::{self, ExpectedVersion},
     volume,
 };
-use crate::{image, outcome::report};
+use crate::{image, outcome::report, question::confirm, selection::hint};
 
 /// Arguments of `photon vm update`.
 #[derive(Debug, Args)]
@@ -87,17 +84,18 @@ pub(super) async fn list(node: &str, session: &Session) -> Result<()> {
     let instances = session.compute().instances(node).await?;
     let images = image::names(session).await?;
     let rows: Vec<_> = instances.into_iter().map(|instance| InstanceRow::new(instance, &images)).collect();
-    Ok(session.output.rows(&rows)?)
+    session.print_list(&rows).await
 }
 
 /// Prints an instance's details, including the reason if it is not running.
 pub(super) async fn show(instance: &str, session: &Session) -> Result<()> {
     let instance = fetch(instance, true, session).await?;
     let images = image::names(session).await?;
+    let project = hint::project_of(&instance.project_id);
     let row = InstanceRow::new(instance, &images);
     let volumes = volume::names(session).await?;
     let groups = group::names(session).await?;
-    details::print(&row, &row.details(&volumes, &groups, &session.project), session.output)
+    details::print(&row, &row.details(&volumes, &groups, &project), session.output)
 }
 
 /// Fetches an instance by name or ID.

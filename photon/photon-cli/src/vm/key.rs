@@ -12,7 +12,7 @@ use plasmavmc_proto::v1::{DeleteKeyPairRequest, ImportKeyPairRequest, KeyPair, L
 use serde::Serialize;
 
 use super::{Session, check_response, collect_pages, name_or_id, parse, text_file};
-use crate::{failure::Misuse, outcome::report};
+use crate::{failure::Misuse, outcome::report, selection::list::ProjectRow};
 
 /// The default file names of `ssh-keygen`, in order of preference.
 const DEFAULT_KEY_FILES: [&str; 3] = ["id_ed25519.pub", "id_ecdsa.pub", "id_rsa.pub"];
@@ -63,6 +63,12 @@ impl From<KeyPair> for KeyRow {
     }
 }
 
+impl ProjectRow for KeyRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
+}
+
 impl Row for KeyRow {
     const COLUMNS: &'static [&'static str] = &["KEY", "FINGERPRINT"];
 
@@ -97,7 +103,7 @@ pub(super) async fn run(command: KeyCommand, session: &Session) -> Result<()> {
                 Ok((page.key_pairs, page.next_page_token))
             });
             let rows: Vec<_> = keys.await?.into_iter().map(KeyRow::from).collect();
-            Ok(session.output.rows(&rows)?)
+            session.print_list(&rows).await
         }
         KeyCommand::Delete { key } => {
             let request = DeleteKeyPairRequest { project: session.project(), key_pair: key.clone() };

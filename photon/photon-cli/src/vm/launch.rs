@@ -263,7 +263,7 @@ pub(super) async fn request_with_default_key(
 pub(super) async fn finish(pending: Operation, wait: &Wait, session: &Session) -> Result<()> {
     let name = pending.instance.as_ref().map_or(&pending.instance_id, |instance| &instance.name).clone();
     let launched = operation::wait_until_done(pending, wait, session).await.with_context(|| {
-        let log = session.command(&["log", &name]);
+        let log = session.command(&["logs", &name]);
         let delete = session.command(&["delete", &name]);
         format!(
             "instance {name} was created, but is not running; its console log: {log}; to delete it: {delete}"

@@ -8,13 +8,13 @@ use super::parse_duration;
 #[derive(Debug, Args)]
 pub(super) struct Timing {
     /// How long the guest may take to shut down, also when its node reboots. Default: 60s.
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
     pub(super) shutdown_timeout: Option<u32>,
     /// Start position after a reboot of its node; instances shut down in reverse. 0, the default, starts last.
     #[arg(long, value_name = "NUMBER")]
     pub(super) start_order: Option<u32>,
     /// How long instances with a later start order wait after this one has started.
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
     pub(super) start_delay: Option<u32>,
 }
 

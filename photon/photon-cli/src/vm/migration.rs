@@ -14,7 +14,7 @@ use super::{
 pub(super) struct Move {
     #[command(flatten)]
     shutdown: ShutdownArgs,
-    /// Destination node, as shown by `photon vm node list`. Default: one with capacity. Naming the current
+    /// Destination node, as shown by `photon node list --service vm`. Default: one with capacity. Naming the current
     /// node keeps the instance there.
     #[arg(default_value = "", hide_default_value = true)]
     node: String,

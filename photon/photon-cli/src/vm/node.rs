@@ -1,4 +1,4 @@
-//! `photon vm node`: operator commands for the nodes that host instances.
+//! The part of `photon node` for the nodes that host instances.
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -18,6 +18,23 @@ use crate::outcome::report;
 pub(crate) enum NodeCommand {
     /// List nodes with their capacity, allocated resources and CPU accelerator.
     List,
+    #[command(flatten)]
+    Compute(ComputeCommand),
+    /// Cordon a node and move all its instances and detached volumes to other nodes.
+    Drain {
+        /// Node name.
+        node: String,
+    },
+    /// Remove a permanently lost node. It must have no instances.
+    Remove {
+        /// Node name.
+        node: String,
+    },
+}
+
+/// The subcommands for nodes that only PlasmaVMC has.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ComputeCommand {
     /// List the storage pools of all nodes, with their space and state.
     Pools,
     /// Show the current CPU, memory, disk and network usage of the nodes, busiest first.
@@ -31,21 +48,11 @@ pub(crate) enum NodeCommand {
     },
     /// Stop scheduling new instances on a node. Existing instances stay.
     Cordon {
-        /// Node name, as shown by `photon vm node list`.
-        node: String,
-    },
-    /// Cordon a node and move all its instances and detached volumes to other nodes.
-    Drain {
         /// Node name.
         node: String,
     },
     /// Resume scheduling instances on a node.
     Uncordon {
-        /// Node name.
-        node: String,
-    },
-    /// Remove a permanently lost node. It must have no instances.
-    Remove {
         /// Node name.
         node: String,
     },
@@ -213,16 +220,20 @@ pub(crate) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
             let rows: Vec<_> = nodes.into_iter().map(NodeRow::from).collect();
             Ok(session.output.rows(&rows)?)
         }
-        NodeCommand::Pools => {
+        NodeCommand::Compute(ComputeCommand::Pools) => {
             let nodes = session.compute().nodes().await?;
             let rows: Vec<_> = nodes.into_iter().flat_map(pool_rows).collect();
             Ok(session.output.rows(&rows)?)
         }
-        NodeCommand::Top(options) => usage::top_nodes(&options, session).await,
-        NodeCommand::Usage { node, options } => usage::node_history(&node, &options, session).await,
-        NodeCommand::Cordon { node } => session.compute().cordon(&node, false).await,
+        NodeCommand::Compute(ComputeCommand::Top(options)) => usage::top_nodes(&options, session).await,
+        NodeCommand::Compute(ComputeCommand::Usage { node, options }) => {
+            usage::node_history(&node, &options, session).await
+        }
+        NodeCommand::Compute(ComputeCommand::Cordon { node }) => session.compute().cordon(&node, false).await,
         NodeCommand::Drain { node } => session.compute().drain(&node).await,
-        NodeCommand::Uncordon { node } => session.compute().cordon(&node, true).await,
+        NodeCommand::Compute(ComputeCommand::Uncordon { node }) => {
+            session.compute().cordon(&node, true).await
+        }
         NodeCommand::Remove { node } => {
             let request = session.request(RemoveMachineRequest { machine: node.clone() });
             check_response(client.remove_machine(request).await, || format!("node {node} was not removed"))?;

@@ -3,17 +3,14 @@
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
-use photon_runtime::{
-    operator::{NonInteractive, confirm},
-    output::Row,
-};
+use photon_runtime::{operator::NonInteractive, output::Row};
 use plasmavmc_proto::v1::{AdoptVolumeRequest, DiscardVolumeRequest, ListOrphanVolumesRequest, OrphanVolume};
 use serde::Serialize;
 use tonic::Status;
 use uuid::Uuid;
 
 use super::{Session, check_response};
-use crate::{failure::Misuse, outcome::report, timestamp::format_time};
+use crate::{failure::Misuse, outcome::report, question::confirm, timestamp::format_time};
 
 /// Subcommands for orphans.
 #[derive(Debug, Subcommand)]

@@ -38,7 +38,7 @@ pub(super) struct ShutdownArgs {
     #[arg(long)]
     now: bool,
     /// Graceful shutdown timeout before a forced power-off. Default: the instance's --shutdown-timeout.
-    #[arg(long, alias = "patience", value_name = "TIME", value_parser = parse_duration, conflicts_with = "now")]
+    #[arg(long, alias = "patience", value_name = "DURATION", value_parser = parse_duration, conflicts_with = "now")]
     timeout: Option<Duration>,
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use clap::Subcommand;
 use photon_runtime::{
-    operator::{NonInteractive, confirm, with_progress},
+    operator::{NonInteractive, with_progress},
     output::Row,
 };
 use plasmavmc_proto::v1::{
@@ -23,7 +23,7 @@ use super::{
     operation::{self, Wait},
     parse::{self, ExpectedVersion},
 };
-use crate::{dns::display::format_utc, outcome::report};
+use crate::{dns::display::format_utc, outcome::report, question::confirm, selection::list::ProjectRow};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long to wait for a node to create or delete a snapshot.
@@ -111,6 +111,12 @@ impl SnapshotRow {
     }
 }
 
+impl ProjectRow for SnapshotRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
+}
+
 impl Row for SnapshotRow {
     const COLUMNS: &'static [&'static str] = &["SNAPSHOT", "INSTANCE", "STATE", "CREATED (UTC)", "WHY"];
 
@@ -141,7 +147,7 @@ pub(super) async fn run(command: SnapshotCommand, session: &Session) -> Result<(
             let names = instance::names(session).await?;
             let snapshots = list_snapshots(&instance, session).await?.into_iter();
             let rows: Vec<_> = snapshots.map(|snapshot| SnapshotRow::new(snapshot, &names)).collect();
-            Ok(session.output.rows(&rows)?)
+            session.print_list(&rows).await
         }
         SnapshotCommand::Restore { snapshot, yes, wait } => restore(&snapshot, yes, &wait, session).await,
         SnapshotCommand::Delete { snapshot, yes, expected, wait } => {
@@ -216,7 +222,7 @@ async fn wait_until_settled(id: &str, session: &Session) -> Result<Option<Snapsh
     result.unwrap_or_else(|_elapsed| {
         let seconds = WAIT_TIMEOUT.as_secs();
         Err(NotApplied(format!(
-            "the instance's node has not finished after {seconds} s; see photon vm node list"
+            "the instance's node has not finished after {seconds} s; see photon node list --service vm"
         ))
         .into())
     })

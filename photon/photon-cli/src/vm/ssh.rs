@@ -21,7 +21,7 @@ use tokio::time::sleep;
 use tonic::Code;
 
 use super::{Session, instance};
-use crate::{connect::PrismNet, failure::Misuse, net::tunnel::Connect};
+use crate::{connect::PrismNet, convention::duration, failure::Misuse, net::tunnel::Connect};
 
 const KEY_FILE: &str = "id_ed25519";
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -39,9 +39,13 @@ pub(super) struct Login {
     /// SSH port in the guest.
     #[arg(long, default_value_t = 22, value_parser = clap::value_parser!(u16).range(1..))]
     port: u16,
-    /// Seconds to wait for a guest that is still booting.
-    #[arg(long, value_name = "SECONDS", default_value_t = 120)]
+    /// How long to wait for a guest that is still booting.
+    #[arg(long = "wait", alias = "wait-s", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u16>, default_value = "2m")]
     wait_s: u16,
+    /// Private key to try first.
+    #[arg(long, short, value_name = "FILE")]
+    identity: Option<PathBuf>,
     /// Additional ssh options and a remote command.
     #[arg(last = true, value_name = "ARGUMENT")]
     arguments: Vec<String>,
@@ -135,6 +139,7 @@ pub(super) async fn run(
             "LogLevel=ERROR".to_owned(),
         ];
         options.push(format!("UserKnownHostsFile={}", quote_option_path(&dir.join("known_hosts"))));
+        options.extend(login.identity.iter().map(|key| format!("IdentityFile={}", quote_option_path(key))));
         // Setting IdentityFile disables ssh's default key files, so list those too.
         options.push(format!("IdentityFile={}", quote_option_path(&dir.join(KEY_FILE))));
         options.extend(["ed25519", "ecdsa", "rsa"].map(|kind| format!("IdentityFile=~/.ssh/id_{kind}")));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use clap::{Args, Subcommand};
 use photon_runtime::{
-    operator::{NonInteractive, confirm, with_progress},
+    operator::{NonInteractive, with_progress},
     output::Row,
 };
 use plasmavmc_proto::v1::{
@@ -21,7 +21,7 @@ use super::{
     operation::Wait,
     parse::{self, ExpectedVersion, MIB, format_size},
 };
-use crate::{image, outcome::report};
+use crate::{convention::json, image, outcome::report, question::confirm, selection::list::ProjectRow};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Large guests take minutes to boot under CPU emulation.
@@ -72,6 +72,7 @@ pub(super) struct Create {
 /// Output row for one node's copy of a template, with the API's field names.
 #[derive(Debug, Serialize)]
 struct CopyRow {
+    #[serde(flatten, serialize_with = "json::node")]
     machine: String,
     state: &'static str,
     error: String,
@@ -133,6 +134,12 @@ impl TemplateRow {
     }
 }
 
+impl ProjectRow for TemplateRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
+}
+
 impl Row for TemplateRow {
     const COLUMNS: &'static [&'static str] =
         &["TEMPLATE", "IMAGE", "CPUS", "MEMORY", "READY AT", "BOOTING AT", "WHY"];
@@ -160,7 +167,7 @@ pub(super) async fn run(command: TemplateCommand, session: &Session) -> Result<(
                 .await?
                 .into_iter()
                 .map(|template| TemplateRow::new(template, &images));
-            Ok(session.output.rows(&rows.collect::<Vec<_>>())?)
+            session.print_list(&rows.collect::<Vec<_>>()).await
         }
         TemplateCommand::Delete { template, yes, expected } => {
             confirm(&format!("This deletes template {template}."), yes, NonInteractive::Done)?;

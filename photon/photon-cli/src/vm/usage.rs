@@ -10,7 +10,7 @@ use plasmavmc_proto::v1::{
 use serde::Serialize;
 
 use super::{Session, check_response, name_or_id, parse::format_size};
-use crate::timestamp::format_time;
+use crate::{selection::list::ProjectRow, timestamp::format_time};
 
 pub(super) const TOP_EXAMPLES: &str = "Examples:
   photon vm top
@@ -162,6 +162,12 @@ impl Figures {
     }
 }
 
+impl ProjectRow for InstanceRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
+    }
+}
+
 impl Row for InstanceRow {
     const COLUMNS: &'static [&'static str] = &[
         "INSTANCE",
@@ -235,7 +241,7 @@ pub(super) async fn top(options: &Top, session: &Session) -> Result<()> {
     });
     let mut rows = rows.collect();
     options.arrange(&mut rows, |row: &InstanceRow| &row.figures);
-    Ok(session.output.rows(&rows)?)
+    session.print_list(&rows).await
 }
 
 pub(super) async fn top_nodes(options: &Top, session: &Session) -> Result<()> {

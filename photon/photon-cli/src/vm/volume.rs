@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use photon_runtime::operator::{NonInteractive, confirm};
+use photon_runtime::operator::NonInteractive;
 use plasmavmc_proto::v1::{
     AttachVolumeRequest, CreateVolumeRequest, DeleteVolumeRequest, DetachVolumeRequest, GetVolumeRequest,
     UpdateVolumeRequest, Volume,
@@ -20,7 +20,7 @@ use super::{
     parse::{self, ExpectedVersion},
     transfer,
 };
-use crate::{image, outcome::report};
+use crate::{image, outcome::report, question::confirm};
 
 /// Subcommands for volumes.
 #[derive(Debug, Subcommand)]
@@ -37,7 +37,8 @@ pub(super) enum VolumeCommand {
         volume: String,
     },
     /// Grow a volume. An attached instance sees the new size immediately.
-    Grow {
+    #[command(alias = "grow")]
+    Resize {
         /// Volume name or ID.
         volume: String,
         /// New size, e.g. 40G. Cannot shrink.
@@ -127,13 +128,13 @@ pub(super) async fn run(command: VolumeCommand, session: &Session) -> Result<()>
         VolumeCommand::List => {
             let volumes = session.compute().volumes().await?;
             let volume_rows = rows(volumes, session).await?;
-            Ok(session.output.rows(&volume_rows)?)
+            session.print_list(&volume_rows).await
         }
         VolumeCommand::Show { volume } => {
             let volume_rows = rows(vec![find(&volume, session).await?], session).await?;
             volume_rows.iter().try_for_each(|row| details::print(row, &row.details(), session.output))
         }
-        VolumeCommand::Grow { volume, size } => {
+        VolumeCommand::Resize { volume, size } => {
             let request = UpdateVolumeRequest {
                 project: session.project(),
                 volume: volume.clone(),

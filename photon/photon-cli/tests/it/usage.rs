@@ -71,7 +71,7 @@ fn error_names_missing_or_invalid_argument() {
     assert_usage_error(
         &["--timeout-s", "0", "status"],
         expect![[r#"
-        error: invalid value '0' for '--timeout-s <TIMEOUT_S>': 0 is not in 1..=300
+        error: invalid value '0' for '--request-timeout <DURATION>': expected 1s to 300s
 
         For more information, try '--help'.
     "#]],
@@ -162,7 +162,7 @@ fn contexts_are_set_used_listed_and_shown() {
     }
     home.run_ok(&["context", "use", "home"]);
     expect![[r#"
-        CURRENT  NAME  FLAREDB  FLASHDNS  LIGHTNINGSTOR  FIBERLB  PRISMNET  PLASMAVMC  CHAINFIRE  CA           TOKEN FILE
+        CURRENT  NAME  FLAREDB  FLASHDNS  LIGHTNINGSTOR  FIBERLB  PRISMNET  PLASMAVMC  CHAINFIRE  CA           TOKEN FILE  PROJECT
         *        home                                                                             /pki/ca.crt  /pki/token
                  work                                                                             /pki/ca.crt  /pki/token
     "#]]
@@ -171,6 +171,7 @@ fn contexts_are_set_used_listed_and_shown() {
         {
           "name": "home",
           "current": true,
+          "selected_project": null,
           "flaredb_endpoints": [],
           "flashdns_endpoint": null,
           "lightningstor_endpoint": null,
@@ -189,6 +190,7 @@ fn contexts_are_set_used_listed_and_shown() {
         {
           "name": "work",
           "current": false,
+          "selected_project": null,
           "flaredb_endpoints": [],
           "flashdns_endpoint": null,
           "lightningstor_endpoint": null,
@@ -244,46 +246,58 @@ fn help_shows_examples() {
 
         Usage: photon [OPTIONS] <COMMAND>
 
-        Commands:
-          up           Start and supervise all cloud services on this host
-          down         Shut down this node's instances and stop its services
-          logs         Show the logs of this node's services
-          uninstall    Stop this node and remove its systemd units and network state. Keeps data by default
-          login        Log in to a cloud with a password, its OIDC provider or a token
-          logout       End the session of the current context
-          whoami       Show the current context's user, roles and project
-          console      Print a one-time login link for the web console
-          doctor       Check quorum, processes, clocks, disks, certificates, the overlay and backups, and
-                       suggest fixes
-          status       Show the role, health and readiness problems of every cloud process
-          cluster      Show ChainFire members and registered services
-          dns          Manage DNS zones and records
-          storage      Manage object storage: buckets, objects, access keys and disks
-          lb           Manage load balancers, listeners, pools and members
-          net          Manage networks, subnets, routers and security groups
-          vm           Manage instances (virtual machines): launch, inspect, stop and delete
-          image        Manage instance images
-          project      Manage projects, each with its own buckets, load balancers, networks and instances
-          node         List, drain, remove and promote nodes
-          notify       Send a webhook or mail when a problem begins and ends
-          secret       Replace the operator token, the CA and the other secrets that the nodes share
-          audit        Show or export the log of changes and refused changes
-          backup       Back up the cloud, now or on a schedule
-          restore      Restore the cloud from a backup, or rebuild it on a new host
-          user         Manage users and their passwords
-          role         Manage the roles of users and OIDC groups
-          session      List and end the sessions of users
-          oidc         Let users log in through an OpenID Connect provider
-          token        Manage API tokens and node join tokens
-          migrate      Migrate service records from ChainFire to FlareDB online
-          context      Manage contexts: saved endpoints and credentials
-          pki          Issue certificates and tokens with the cloud's own certificate authority
+        Setup commands:
+          up         Start and supervise all cloud services on this host
+          down       Shut down this node's instances and stop its services
+          uninstall  Stop this node and remove its systemd units and network state. Keeps data by default
+          login      Log in to a cloud with a password, its OIDC provider or a token
+          logout     End the session of the current context
+          whoami     Show the current context's user, roles and project
+          context    Manage contexts: saved endpoints, credentials and projects
+          console    Print a one-time login link for the web console
+
+        Workload commands:
+          vm       Manage instances (virtual machines): launch, inspect, stop and delete
+          image    Manage instance images
+          net      Manage networks, subnets, routers and security groups
+          lb       Manage load balancers, listeners, pools and members
+          dns      Manage DNS zones and records
+          storage  Manage object storage: buckets, objects, access keys and disks
+
+        Access commands:
+          project  Manage projects, each with its own buckets, load balancers, networks and instances
+          user     Manage users and their passwords
+          role     Manage the roles of users and OIDC groups
+          token    Manage API tokens and node join tokens
+          session  List and end the sessions of users
+          oidc     Let users log in through an OpenID Connect provider
+          audit    Show or export the log of changes and refused changes
+
+        Monitoring commands:
+          status   Show the role, health and readiness problems of every cloud process
+          doctor   Check quorum, processes, clocks, disks, certificates, the overlay and backups, and
+                   suggest fixes
+          logs     Show the logs of this node's services
+          notify   Send a webhook or mail when a problem begins and ends
+          cluster  Show ChainFire members and registered services
+
+        Maintenance commands:
+          node     Manage nodes: their state, usage, maintenance and removal
+          backup   Back up the cloud, now or on a schedule
+          restore  Restore the cloud from a backup, or rebuild it on a new host
+          secret   Replace the operator token, the CA and the other secrets that the nodes share
+          pki      Issue certificates and tokens with the cloud's own certificate authority
+          migrate  Migrate service records from ChainFire to FlareDB online
+
+        Shell commands:
           completions  Print a shell completion script, e.g. `photon completions bash >
                        /etc/bash_completion.d/photon`
           man          Write man pages to a directory, e.g. `photon man /usr/local/share/man/man1`
-          help         Print this message or the help of the given subcommand(s)
 
         Options:
+              --all-projects
+                  Ignore the selected project, and list all projects that you can see
+
               --context <NAME>
                   Context to use. Default: the current context
 
@@ -299,10 +313,13 @@ fn help_shows_examples() {
                   [env: PHOTON_OUTPUT=]
                   [default: table]
 
-              --timeout-s <TIMEOUT_S>
-                  Request timeout in seconds
+              --project <NAME>
+                  Project name or ID. Default: PHOTON_PROJECT, else the context's project
 
-                  [default: 10]
+              --request-timeout <DURATION>
+                  Timeout of each request
+
+                  [default: 10s]
 
           -h, --help
                   Print help (see a summary with '-h')
@@ -338,11 +355,16 @@ fn help_of_a_command_group_shows_examples() {
           help         Print this message or the help of the given subcommand(s)
 
         Options:
-              --context <NAME>         Context to use. Default: the current context [env: PHOTON_CONTEXT=]
-          -o, --output <OUTPUT>        Output format: table or JSON [env: PHOTON_OUTPUT=] [default: table]
-                                       [possible values: table, json]
-              --timeout-s <TIMEOUT_S>  Request timeout in seconds [default: 10]
-          -h, --help                   Print help (see more with '--help')
+              --all-projects                Ignore the selected project, and list all projects that you can
+                                            see
+              --context <NAME>              Context to use. Default: the current context [env:
+                                            PHOTON_CONTEXT=]
+          -o, --output <OUTPUT>             Output format: table or JSON [env: PHOTON_OUTPUT=] [default:
+                                            table] [possible values: table, json]
+              --project <NAME>              Project name or ID. Default: PHOTON_PROJECT, else the context's
+                                            project
+              --request-timeout <DURATION>  Timeout of each request [default: 10s]
+          -h, --help                        Print help (see more with '--help')
 
         Examples:
           photon pki init --dir pki --cluster photon

@@ -46,7 +46,7 @@ fn invalid_size_network_and_duration_are_rejected() {
     assert_usage_error(
         "vm stop web --timeout 90",
         expect![[r#"
-            error: invalid value '90' for '--timeout <TIME>': expected a number of seconds, minutes, hours or days, such as 30s, 10m, 2h or 7d
+            error: invalid value '90' for '--timeout <DURATION>': expected a number of seconds, minutes, hours or days, such as 30s, 10m, 2h or 7d
 
             For more information, try '--help'.
         "#]],

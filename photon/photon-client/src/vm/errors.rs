@@ -58,7 +58,7 @@ const LIST_HINTS: [(&str, &str); 12] = [
     ("there is no image", "photon image list"),
     ("there is no key pair", "photon vm key list"),
     ("there is no group", "photon vm group list"),
-    ("there is no node", "photon vm node list"),
+    ("there is no node", "photon node list --service vm"),
     ("there is no network", "photon net list"),
     ("there is no port", "photon net port list"),
     ("there is no security group", "photon net group list"),

@@ -44,7 +44,10 @@ pub(crate) async fn restore_one(
         }
     }
     let projects = Editor::new(cloud.stores.open(NAMESPACE.prefix).await?);
-    projects.project(&manifest.project).await.context("cannot find the backup's project in this cloud")?;
+    let project = projects
+        .project(&manifest.project)
+        .await
+        .context("cannot find the backup's project in this cloud")?;
     let mut spec = upload::new_spec(&id, &manifest.disks)?;
     spec.description = manifest.description.to_string();
     spec.new_name = selection.new_name.clone().unwrap_or_default();
@@ -64,7 +67,8 @@ pub(crate) async fn restore_one(
         return Ok(Vec::new());
     }
     if replaces {
-        confirm("To keep the instance as it is, use --as.", selection.yes, NonInteractive::Refused)?;
+        let question = format!("[project {}] To keep the instance as it is, use --as.", project.name);
+        confirm(&question, selection.yes, NonInteractive::Refused)?;
     }
     spec.may_replace = replaces;
     let outcome = match upload::send(nodes.client(&node)?, reader, spec, &manifest.disks).await {

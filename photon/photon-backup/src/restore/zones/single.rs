@@ -10,6 +10,7 @@ use flashdns_records::{
     zones::{RecordSetRecord, SoaRecord, ZoneRecord},
 };
 use metadata_store::Record;
+use photon_projects::{Editor, NAMESPACE};
 use photon_records::unix_ms;
 use photon_runtime::{
     operator::{NonInteractive, confirm},
@@ -69,8 +70,13 @@ pub(crate) async fn restore_one(
         return Ok(Vec::new());
     }
     if live.is_some() {
+        let projects = Editor::new(cloud.stores.open(NAMESPACE.prefix).await?);
+        let owner = match project(&saved) {
+            Some(id) => format!("project {}", projects.project(id).await?.name),
+            None => "no project".to_owned(),
+        };
         confirm(
-            &format!("This replaces all records of zone {name}"),
+            &format!("[{owner}] This replaces all records of zone {name}"),
             selection.yes,
             NonInteractive::Refused,
         )?;

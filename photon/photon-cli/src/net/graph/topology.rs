@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prismnet_proto::v1::{FloatingIp, Machine, Network, Port, Router, Subnet};
 use serde::Serialize;
 
-use crate::{net::port::row::NETWORK_OWNER_PREFIX, service::name_or_id};
+use crate::{convention::json, net::port::row::NETWORK_OWNER_PREFIX, service::name_or_id};
 
 /// The resources fetched from the API.
 #[derive(Debug, Default)]
@@ -28,6 +28,7 @@ pub(super) struct Topology {
     pub(super) networks: Vec<GraphNetwork>,
     pub(super) routers: Vec<GraphRouter>,
     /// Nodes that have dropped packets.
+    #[serde(flatten, serialize_with = "json::nodes")]
     pub(super) machines: Vec<NodeDrops>,
 }
 
@@ -51,6 +52,7 @@ pub(super) struct GraphPort {
     pub(super) name: String,
     pub(super) addresses: Vec<String>,
     /// The node that the port is attached to, or empty if it is detached.
+    #[serde(flatten, serialize_with = "json::node")]
     pub(super) machine: String,
     pub(super) is_on: bool,
 }
@@ -68,6 +70,7 @@ pub(super) struct GraphRouter {
 /// A node's dropped packet counts by reason.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct NodeDrops {
+    #[serde(flatten, serialize_with = "json::node")]
     pub(super) machine: String,
     pub(super) packets: Vec<(String, u64)>,
 }

@@ -5,7 +5,9 @@ use prismnet_proto::v1::{AllowedAddress, Binding, FixedIp, NamespacePlace, Port,
 use serde::Serialize;
 
 use crate::{
+    convention::json,
     net::names::Names,
+    selection::list::ProjectRow,
     service::{change::state, name_or_id},
 };
 
@@ -29,6 +31,7 @@ struct AllowedAddressRow {
 /// The node and the namespace or TAP device that a port is attached to.
 #[derive(Debug, Serialize)]
 struct BindingRow {
+    #[serde(flatten, serialize_with = "json::node")]
     machine: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     namespace: Option<NamespaceRow>,
@@ -171,6 +174,12 @@ impl PortRow {
     /// Whether the port belongs to a router or a floating IP. Such ports cannot be attached.
     pub(in crate::net) fn is_network_owned(&self) -> bool {
         self.device_owner.starts_with(NETWORK_OWNER_PREFIX)
+    }
+}
+
+impl ProjectRow for PortRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
     }
 }
 

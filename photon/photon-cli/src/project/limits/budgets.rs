@@ -10,6 +10,7 @@ use super::ProjectUsage;
 use crate::{
     connect::{FiberLb, FlashDns, LightningStor, if_supported},
     context::Context,
+    convention::duration,
     storage::parse_size,
 };
 
@@ -33,7 +34,8 @@ pub(super) struct Budgets {
     #[arg(long, value_name = "SIZE", group = "limits", value_parser = |text: &str| default_or(text, parse_size))]
     storage_metadata: Option<u64>,
     /// Longest Object Lock retention, or `default`.
-    #[arg(long, value_name = "DAYS", group = "limits", value_parser = |text: &str| default_or(text, str::parse))]
+    #[arg(long = "retention", alias = "retention-days", value_name = "DURATION")]
+    #[arg(value_parser = |text: &str| default_or(text, duration::days), group = "limits")]
     retention_days: Option<u64>,
     /// Maximum number of concurrent S3 requests per node, or `default`.
     #[arg(long, value_name = "NUMBER", group = "limits", value_parser = |text: &str| default_or(text, str::parse))]

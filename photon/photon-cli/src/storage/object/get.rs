@@ -1,8 +1,8 @@
 //! `photon storage object get`: downloads objects to files.
 
 use std::{
-    io,
-    os::fd::AsFd as _,
+    io::{self, IsTerminal as _},
+    os::fd::{AsFd as _, OwnedFd},
     path::{Path, PathBuf},
 };
 
@@ -12,7 +12,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use indicatif::HumanBytes;
 use lightningstor_client::{Listed, ObjectRef, Pages, S3};
 use photon_runtime::operator::Misuse;
-use tokio::fs::File;
+use tokio::{fs::File, task::spawn_blocking};
 
 use super::{
     fetch::{download_to_open_file, download_to_path},
@@ -22,6 +22,7 @@ use crate::{
     connect::LightningStor,
     outcome::report,
     storage::{local_cloud::Cloud, progress::Progress, with_s3_hint},
+    terminal::Filter,
 };
 
 const OBJECT_CONCURRENCY: usize = 8;
@@ -108,6 +109,14 @@ fn key_and_path(entry: Listed, prefix: &str, to: &Path) -> Result<(String, PathB
 }
 
 async fn print(s3: &S3, at: ObjectRef<'_>, progress: &Progress) -> Result<()> {
+    if io::stdout().is_terminal() {
+        let (mut reader, writer) = io::pipe()?;
+        let printer = spawn_blocking(move || io::copy(&mut reader, &mut Filter::for_stdout()));
+        let pipe = File::from_std(OwnedFd::from(writer).into());
+        let result = download_to_open_file(s3, at, pipe, progress).await;
+        printer.await??;
+        return result.map_err(|error| download_error(error, at));
+    }
     let stdout = File::from_std(io::stdout().as_fd().try_clone_to_owned()?.into());
     match download_to_open_file(s3, at, stdout, progress).await {
         // A reader that closes the pipe early, such as `head`, is not an error.

@@ -30,7 +30,8 @@ pub(super) enum TargetCommand {
     /// List targets.
     List,
     /// Remove a target without deleting its backups. Operators only.
-    Delete {
+    #[command(alias = "delete")]
+    Remove {
         /// Target name.
         name: String,
     },
@@ -102,7 +103,7 @@ pub(super) async fn run(command: TargetCommand, session: &Session) -> Result<()>
             let targets = check_response(response, || "the targets cannot be listed".to_owned())?.targets;
             Ok(session.output.rows(&targets.into_iter().map(row).collect::<Vec<_>>())?)
         }
-        TargetCommand::Delete { name } => {
+        TargetCommand::Remove { name } => {
             let request = session.request(v1::DeleteBackupTargetRequest { name: name.clone() });
             check_response(backups.delete_backup_target(request).await, || {
                 format!("target {name} was not deleted")

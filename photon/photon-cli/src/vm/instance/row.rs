@@ -7,7 +7,9 @@ use plasmavmc_proto::v1::{AttachedVolume, Instance, NetworkInterface};
 use serde::Serialize;
 
 use crate::{
+    convention::json,
     dns::display::format_utc,
+    selection::{hint, list::ProjectRow},
     service::{name_or_id, names::Names},
     vm::{
         backup::ScheduleRow,
@@ -55,6 +57,7 @@ pub(in crate::vm) struct InstanceRow {
     state: &'static str,
     reason: String,
     state_since_unix_ms: i64,
+    #[serde(flatten, serialize_with = "json::node")]
     machine: String,
     group_id: String,
     tags: BTreeMap<String, String>,
@@ -188,13 +191,13 @@ impl InstanceRow {
         };
         let hint = match self.state {
             "OFF" => errors::TRANSLATION.command(project, &["start", &self.display_name()]),
-            "FAILED" => errors::TRANSLATION.command(project, &["log", &self.display_name()]),
-            "UNKNOWN" => "photon vm node list".to_owned(),
+            "FAILED" => errors::TRANSLATION.command(project, &["logs", &self.display_name()]),
+            "UNKNOWN" => "photon node list --service vm".to_owned(),
             _ => String::new(),
         };
         let leading = [
             ("state", state),
-            ("why", self.reason.clone()),
+            ("why", hint::qualify_with(&self.reason, project)),
             ("next", hint),
             ("broken", self.broken_references.join("; ")),
             ("node", self.machine.clone()),
@@ -232,6 +235,12 @@ impl InterfaceRow {
     fn summary(&self) -> String {
         let addresses = self.addresses.join(", ");
         format!("{addresses} ({}), port {}", self.mac_address, self.port_id)
+    }
+}
+
+impl ProjectRow for InstanceRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
     }
 }
 
@@ -316,7 +325,7 @@ mod tests {
         expect_test::expect![[r#"
             state | failed since 2026-12-18 02:50:38 (UTC)
             why | the image is gone
-            next | photon vm log web --project shop
+            next | photon vm logs web --project shop
             node | host-1
             processors | 2
             memory | 2 GiB

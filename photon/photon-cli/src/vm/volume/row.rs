@@ -7,7 +7,9 @@ use plasmavmc_proto::v1::Volume;
 use serde::Serialize;
 
 use crate::{
+    convention::json,
     dns::display::format_utc,
+    selection::list::ProjectRow,
     service::{name_or_id, names::Names},
     vm::{
         details::{Detail, detail_lines, tags},
@@ -30,6 +32,7 @@ pub(super) struct VolumeRow {
     instance_id: String,
     #[serde(skip)]
     instance: String,
+    #[serde(flatten, serialize_with = "json::node")]
     machine: String,
     pool: String,
     copies: Vec<String>,
@@ -81,6 +84,12 @@ impl VolumeRow {
             ("created", format!("{} (UTC)", format_utc(self.created_unix_ms))),
             ("id", self.id.clone()),
         ])
+    }
+}
+
+impl ProjectRow for VolumeRow {
+    fn project_id(&self) -> &str {
+        &self.project_id
     }
 }
 

@@ -88,7 +88,9 @@ async fn deregister(target: &TargetNode<'_>) {
 
 fn warn_on_failure<T>(reporter: &Reporter, service: &str, node: &str, response: Result<Response<T>, Status>) {
     if let Some(status) = response.err().filter(|status| status.code() != Code::NotFound) {
-        reporter
-            .remark(&format!("{}; afterwards, run: photon {service} node remove {node}", status.message()));
+        reporter.remark(&format!(
+            "{}; afterwards, run: photon node remove {node} --service {service}",
+            status.message()
+        ));
     }
 }

@@ -62,8 +62,9 @@ fn add_command(
 }
 
 fn subcommands(help: &str) -> impl Iterator<Item = &str> {
-    let section = help.lines().skip_while(|line| *line != "Commands:").take_while(|line| !line.is_empty());
-    let names = section.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let is_heading = |line: &str| line == "Commands:" || line.ends_with(" commands:");
+    let sections = help.split("\n\n").filter(move |section| section.lines().next().is_some_and(is_heading));
+    let names = sections.flat_map(str::lines).filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     names.filter(|name| !name.is_empty() && *name != "help")
 }
 
@@ -97,6 +98,8 @@ mod tests {
         let help = "Commands:\n  up    Start\n        wrapped\n  help  Help\n\nOptions:\n  -o, --output <X>  As with --json\n      \
                     --data[=<N>]\n          --not-a-flag\n\nExamples:\n      --nor-this\n";
         assert_eq!(subcommands(help).collect::<Vec<_>>(), ["up"]);
+        let grouped = "Setup commands:\n  up  Start\n\nShell commands:\n  man  Write\n";
+        assert_eq!(subcommands(grouped).collect::<Vec<_>>(), ["up", "man"]);
         assert_eq!(flags(help), ["-o", "--output", "--data"].into());
     }
 

@@ -1,0 +1,27 @@
+//! The words that may end a command, by their effect.
+
+const READING: &str = "audit ca completions doctor export exposed flows get graph history list logs man members \
+    names plan pools presign schedules services show stats status top trace usage whoami why";
+const REMOVING: &str = "delete disallow discard end remove revoke uninstall unschedule";
+const CHANGING: &str = "acls add adopt all allow assign attach block capture change-password clone close \
+    complete confirm-ds connect console copy cordon create defaults detach disable disconnect down drain enable \
+    exec fetch forward grant import init issue launch limit login logout maintenance move name open pack \
+    passphrase pause plug private promote prune public put recover rename replace reset-password resize restart \
+    restore resume rollback rollover run schedule scheme screen sealing-key set ssh start stop test token \
+    unassign unblock uncordon unplug up update uplink use verify versioning";
+
+/// The effect of a command on the cloud.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Effect {
+    Reads,
+    Changes,
+    /// Such a command has `--yes`, and asks on a terminal.
+    Removes,
+}
+
+/// Returns `None` for a word outside the convention.
+pub(crate) fn effect(verb: &str) -> Option<Effect> {
+    let classes = [(READING, Effect::Reads), (CHANGING, Effect::Changes), (REMOVING, Effect::Removes)];
+    let class = classes.into_iter().find(|(verbs, _)| verbs.split(' ').any(|known| known == verb));
+    class.map(|(_, effect)| effect)
+}
