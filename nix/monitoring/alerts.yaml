@@ -151,7 +151,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Router {{ $labels.router }} sends no clients to FiberLB at {{ $labels.instance }}"
-          description: "`photon lb node list` says why."
+          description: "`photon node list --service lb` says why."
 
       - alert: CertificateDoesNotCome
         expr: max by (job, state) (fiberlb_acme_certificates{state!="ok"}) > 0
@@ -207,7 +207,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Storage pool {{ $labels.pool }} at {{ $labels.instance }} is unavailable"
-          description: "`photon vm node pools` gives the reason. Mount or repair its file system."
+          description: "`photon node pools` gives the reason. Mount or repair its file system."
 
       - alert: GuestsCrash
         expr: increase(plasmavmc_crashes_total[15m]) > 2
@@ -224,7 +224,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The machines of PlasmaVMC have {{ $value | humanizePercentage }} of their memory or of their room for volumes left"
-          description: "Add a machine, or delete what nobody needs. `photon vm node list` shows what each one has left."
+          description: "Add a machine, or delete what nobody needs. `photon node list --service vm` shows what each one has left."
 
       - alert: CloudError
         expr: max by (kind, subject) (photon_join_problems{severity="error"})

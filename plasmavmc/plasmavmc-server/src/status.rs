@@ -90,7 +90,7 @@ fn api_state(state: GuestState) -> State {
 /// Explains that a deletion is waiting for a node that is down, and what an operator can do.
 fn blocked_deletion_reason(node: &str) -> String {
     format!(
-        "node {node} is down; it deletes the instance when it is back. If it is lost for good: photon vm node remove {node}"
+        "node {node} is down; it deletes the instance when it is back. If it is lost for good: photon node remove {node} --service vm"
     )
 }
 

@@ -97,7 +97,7 @@ impl Api {
         let known_nodes = self.nodes.all().await?;
         match names.iter().find(|name| !known_nodes.contains_key(*name)) {
             Some(unknown) => {
-                let accepted = "names of load balancer nodes; see photon lb node list";
+                let accepted = "names of load balancer nodes; see photon node list --service lb";
                 Err(InvalidField::new("machines", quoted(unknown), accepted).into())
             }
             None => Ok(names),

@@ -58,7 +58,7 @@ impl Api {
                 Err(status) if target == LOCAL => return Err(status),
                 Err(status) => format!(
                     "the project may have backups at target {target}: {}; repair the target, or run: \
-                     photon vm backup target delete {target}",
+                     photon vm backup target remove {target}",
                     status.message()
                 ),
             };

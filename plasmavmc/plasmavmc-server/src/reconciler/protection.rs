@@ -74,14 +74,14 @@ impl Reconciler {
                 failed.push(format!("{name} ({})", instance.id));
             }
             if record.backup_schedule.as_ref().is_some_and(|schedule| !schedule.error.is_empty()) {
-                failed_backups.push(name);
+                failed_backups.push(format!("{name} ({})", instance.id));
             }
         }
         let checks = &self.services.protection;
-        let fix = "read the reason in: photon vm show ID; then restart, restore or delete the instance";
+        let fix = "read the reason in: photon vm show ID --all-projects; then restart, restore or delete the instance";
         warn_of(&checks.failed, &failed, "instances have failed", fix);
         let metrics = &self.services.metrics;
-        let fix = "read the error in: photon vm show NAME";
+        let fix = "read the error in: photon vm show ID --all-projects";
         report(
             &checks.backups,
             &metrics.failed_backups,
@@ -98,7 +98,7 @@ impl Reconciler {
             &self.services.metrics.unprotected_instances,
             instances,
             "unprotected instances cannot fail over",
-            "photon vm show NAME; wait for its replica, start, uncordon or add a node, or restart the instance",
+            "photon vm show ID --all-projects; wait for its replica, start, uncordon or add a node, or restart the instance",
         );
     }
 

@@ -84,7 +84,7 @@ impl Reconciler {
                 Err(error) => format!("its failover cannot be checked: {}", chain(&error)),
             };
             let name = if record.name.is_empty() { id.to_string() } else { record.name.clone() };
-            warnings.push(format!("{name} ({obstacle})"));
+            warnings.push(format!("{name} ({obstacle}; ID {id})"));
         }
         self.services.reports.set_failover_warnings(reasons);
         self.report_unprotected(&warnings);

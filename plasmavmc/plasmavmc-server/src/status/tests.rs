@@ -53,7 +53,7 @@ fn status_reflects_node_availability_and_deletion() {
     }
     for guest in [guest(1, GuestState::Off), None] {
         let status = InstanceStatus::new(&deleting, guest, false);
-        assert!(status.reason.ends_with(": photon vm node remove host-1"), "{}", status.reason);
+        assert!(status.reason.ends_with(": photon node remove host-1 --service vm"), "{}", status.reason);
     }
 }
 

@@ -39,7 +39,7 @@ impl Api {
             return Ok(QueryEndpoint::Address(spec::parse_address(field, value).map_err(EditError::from)?));
         }
         let ResourceRef { project, id } = match self.find(caller, project, Kind::Port, value).await {
-            Err(status) if status.code() == tonic::Code::NotFound && value == "host" => {
+            Err(status) if status.code() == tonic::Code::NotFound && matches!(value, "hosts" | "host") => {
                 return Ok(QueryEndpoint::Host);
             }
             result => result?,

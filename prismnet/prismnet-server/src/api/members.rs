@@ -66,7 +66,7 @@ impl Api {
                     match view.as_ref().zip(parse_traffic(query.protocol, query.protocol_port).ok()) {
                         Some((view, traffic)) => ResolvedMember {
                             blocked_by: self
-                                .blocking_reason(view, &member, traffic)
+                                .blocking_reason(view, caller.project(), &member, traffic)
                                 .await?
                                 .unwrap_or_default(),
                             ..member
@@ -170,7 +170,10 @@ impl Api {
             }
         }
         if !is_allowed {
-            let fix = format!("photon net access allow {address}");
+            let fix = format!(
+                "photon net access allow {address} --project {}",
+                self.projects.name(caller.project())
+            );
             return Err(Status::invalid_argument(format!(
                 "{address} is closed to projects; an operator opens it with: {fix}"
             )));
@@ -215,6 +218,7 @@ impl Api {
     pub(super) async fn blocking_reason(
         &self,
         view: &TenantView,
+        project: &str,
         member: &ResolvedMember,
         traffic: Traffic,
     ) -> Result<Option<String>, EditError> {
@@ -234,8 +238,18 @@ impl Api {
             Some(if diagnosis.remedy.is_empty() {
                 cause.clone()
             } else {
-                format!("{cause}; to change that: photon net {}", diagnosis.remedy.join(" "))
+                let args: Vec<_> = diagnosis.remedy.iter().map(|arg| shell_quote(arg)).collect();
+                let project = self.projects.name(project);
+                format!("{cause}; to change that: photon net {} --project {project}", args.join(" "))
             })
         }))
     }
+}
+
+fn shell_quote(arg: &str) -> String {
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || "-_.:/".contains(character);
+    if !arg.is_empty() && arg.chars().all(is_plain) {
+        return arg.to_owned();
+    }
+    format!("'{}'", arg.replace('\'', r"'\''"))
 }

@@ -30,9 +30,11 @@ impl Api {
         };
         let is_known = |node: &String| nodes.contains_key(node) || self.local_node.as_ref() == Some(node);
         if let Some(node) = lan.nodes.keys().find(|node| !is_known(node)) {
-            return Err(
-                invalid(node, "a node that runs PrismNET; see photon net node list".to_owned()).into()
-            );
+            return Err(invalid(
+                node,
+                "a node that runs PrismNET; see photon node list --service net".to_owned(),
+            )
+            .into());
         }
         let Some(node) = &self.local_node else { return Ok(()) };
         match lan

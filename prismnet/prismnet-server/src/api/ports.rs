@@ -40,7 +40,7 @@ impl Api {
         if self.local_node.as_ref() != Some(&record.machine)
             && !self.nodes.all().await?.contains_key(&record.machine)
         {
-            let accepted = "a node that runs PrismNET; see photon net node list";
+            let accepted = "a node that runs PrismNET; see photon node list --service net";
             return Err(InvalidField::new("machine", quoted(&record.machine), accepted).into());
         }
         Ok(record)

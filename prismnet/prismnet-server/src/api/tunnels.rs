@@ -63,8 +63,9 @@ impl Api {
         let (reader, mut writer) = match connect(&target, port).await {
             Ok(stream) => stream.into_split(),
             Err(error) => {
-                let view = self.tenant_view(caller, port_ref.project).await?;
-                let blocking_reason = self.blocking_reason(&view, &target, Traffic::Tcp(port)).await?;
+                let view = self.tenant_view(caller, port_ref.project.clone()).await?;
+                let blocking_reason =
+                    self.blocking_reason(&view, &port_ref.project, &target, Traffic::Tcp(port)).await?;
                 let no_response =
                     || Status::unavailable(format!("{}:{port} does not answer: {error}", target.address));
                 return Err(blocking_reason.map_or_else(no_response, Status::failed_precondition));

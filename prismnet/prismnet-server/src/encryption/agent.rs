@@ -190,7 +190,7 @@ impl Agent {
             self.notice.warn(format!("encryption fails on {}: {error}", self.name), show);
         } else if config.mode != Mode::On && !self.plans.borrow().peers.is_empty() {
             let problem = "guest traffic between nodes is not encrypted, so the LAN must be trusted";
-            self.notice.warn(problem, "photon net encryption on");
+            self.notice.warn(problem, "photon net encryption enable");
         } else if is_overdue && let Some(peer) = self.missing_peer(config) {
             self.notice.warn(format!("no WireGuard handshake with {peer} on UDP port {}", config.port), show);
         } else {
