@@ -68,8 +68,10 @@ test("a default launch ends with a command that logs in", async () => {
   assert.match(command, /--project default/);
   assert.equal(shell(`${command.replace(/^photon/m, '"$PHOTON"')} -- hostname`), "web-1");
 
+  // The small guest has no chpasswd, so a script records its input.
+  photon(`vm exec web-1 -- sh -c 'printf "#!/bin/sh\\ncat > /passwords" > /bin/chpasswd; chmod +x /bin/chpasswd'`);
   await user.act("Set password", { User: "debian", Password: "it's $(secret)" });
-  assert.doesNotMatch(photon("vm exec web-1 -- grep debian /etc/passwd"), /^debian:x:/);
+  assert.equal(photon("vm exec web-1 -- cat /passwords"), "debian:it's $(secret)");
   await user.go("Instances", "SSH keys");
   await user.act("Import key", { Name: "ada", "Public key": shell("ssh-keygen -qt ed25519 -N '' -f ada; cat ada.pub") });
 });

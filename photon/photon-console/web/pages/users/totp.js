@@ -66,7 +66,7 @@ export const requireTotp = (is_required, user) => ({
   text: is_required
     ? "A user who has none is logged out, and sets one up at the next login."
     : "Existing second factors stay on.",
-  command: () => photon("user totp require", [user?.name], { all: !user, cancel: !is_required }),
+  command: () => photon("user totp require", [user?.name], { all: !user, off: !is_required }),
   run: () => cloud.call("SecondFactors/RequireTotp", { user: user?.id, all_users: !user, is_required }),
 });
 
