@@ -22,6 +22,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "photon/login/v1/login.proto",
         "photon/cloud/v1/cloud.proto",
         "photon/cloud/v1/users.proto",
+        "photon/cloud/v1/access.proto",
         "photon/cloud/v1/audit.proto",
         "photon/cloud/v1/backups.proto",
         "photon/cloud/v1/notifications.proto",

@@ -4,18 +4,20 @@
 //! contents stay valid.
 
 mod domains;
+mod ownership;
 mod sessions;
 
 use std::{
+    collections::HashMap,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use metadata_store::{
-    Backend, Cache, CacheLimits, Credentials, MetadataConfig, MetadataStore, OpenError, StoreError, Version,
-    open_shared,
+    Backend, Cache, CacheLimits, Credentials, MetadataConfig, MetadataStore, OpenError, Snapshot, StoreError,
+    Version, open_shared,
 };
-use photon_runtime::{Context, Principal, TokenSource, TokensUnread, UserRef, errors::chain};
+use photon_runtime::{Authenticator, Context, Principal, TokenSource, TokensUnread, UserRef, errors::chain};
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, timeout},
@@ -23,6 +25,7 @@ use tokio::{
 
 use crate::{
     DEFAULT_PROJECT, DomainGrants, NAMESPACE, Project, SYSTEM_PROJECT, credentials, editor,
+    ownership::{OwnerState, Ownership},
     records::{self, ProjectRecord, StoredToken},
     token_uses::Recorder,
 };
@@ -47,6 +50,8 @@ struct Shared {
     /// Notified when a lookup needs the namespace before it is open.
     poll_requested: Notify,
     uses: Recorder,
+    /// Knows the tokens file. `None` outside a server.
+    operators: Option<Authenticator>,
 }
 
 #[derive(Debug, Clone)]
@@ -65,6 +70,8 @@ struct Records {
     store: Arc<dyn MetadataStore>,
     cache: Cache,
     domains: Mutex<(Version, DomainGrants)>,
+    /// The states that were computed from one version of the records, by credential ID.
+    owner_states: Mutex<(Version, HashMap<String, OwnerState>)>,
 }
 
 impl Projects {
@@ -72,9 +79,9 @@ impl Projects {
     /// has only the default project.
     pub fn follow(config: &MetadataConfig, context: &Context) -> Self {
         if config.backend == Backend::Embedded {
-            return Self::new(CacheState::Embedded);
+            return Self::new(CacheState::Embedded, None);
         }
-        let projects = Self::new(CacheState::Loading);
+        let projects = Self::new(CacheState::Loading, Some(context.authenticator.clone().with(None)));
         let shutdown = context.tasks.shutdown();
         let poller = projects.clone();
         let config = config.clone();
@@ -92,12 +99,12 @@ impl Projects {
 
     /// Watches the records in an already open store.
     pub fn over(store: Arc<dyn MetadataStore>) -> Self {
-        Self::new(CacheState::Records(Arc::new(Records::new(store))))
+        Self::new(CacheState::Records(Arc::new(Records::new(store))), None)
     }
 
-    fn new(state: CacheState) -> Self {
+    fn new(state: CacheState, operators: Option<Authenticator>) -> Self {
         let state = watch::Sender::new(state);
-        Self(Arc::new(Shared { state, poll_requested: Notify::new(), uses: Recorder::default() }))
+        Self(Arc::new(Shared { state, poll_requested: Notify::new(), uses: Recorder::default(), operators }))
     }
 
     /// Returns a project's current name, or its id if the project is unknown.
@@ -195,18 +202,26 @@ impl Projects {
 impl Records {
     fn new(store: Arc<dyn MetadataStore>) -> Self {
         let cache = Cache::start(Arc::clone(&store), NAMESPACE.prefix, LIMITS);
-        Self { store, cache, domains: Mutex::default() }
+        Self { store, cache, domains: Mutex::default(), owner_states: Mutex::default() }
     }
 
-    /// Only a session may have a `scope`.
-    fn owner(&self, sha256_hex: &str, scope: Option<&str>) -> Result<Option<Principal>, TokensUnread> {
+    fn loaded_snapshot(&self) -> Result<Arc<Snapshot>, TokensUnread> {
         let snapshot = self.cache.snapshot();
         if snapshot.version() == Version::ABSENT && self.cache.staleness().fresh_at.is_none() {
             return Err(TokensUnread);
         }
+        Ok(snapshot)
+    }
+
+    /// Only a session may have a `scope`.
+    fn owner(&self, sha256_hex: &str, scope: Option<&str>) -> Result<Option<Principal>, TokensUnread> {
+        let snapshot = self.loaded_snapshot()?;
+        let has_valid_owner = |owner: &Ownership| self.owner_state(owner).is_valid();
+        let is_valid =
+            |stored: &StoredToken| stored.is_valid() && stored.owner.as_ref().is_none_or(has_valid_owner);
         let principal = match snapshot.get(&records::token(sha256_hex)) {
             Some(record) => StoredToken::decode(record)
-                .map(|stored| (stored.is_valid() && scope.is_none()).then(|| stored.token.into())),
+                .map(|stored| (is_valid(&stored) && scope.is_none()).then(|| stored.token.into())),
             None => sessions::principal(&snapshot, sha256_hex, scope),
         };
         Ok(principal.unwrap_or_else(reject_unreadable))
@@ -230,5 +245,9 @@ impl TokenSource for Projects {
 
     fn user(&self, sha256_hex: &str) -> Option<UserRef> {
         self.session(sha256_hex).map(|(user, _)| UserRef::new(user.id, user.name))
+    }
+
+    fn project_name(&self, id: &str) -> Option<String> {
+        self.known(id).map(|project| project.name)
     }
 }

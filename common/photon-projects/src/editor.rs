@@ -7,7 +7,9 @@ mod change;
 mod deletion;
 mod domains;
 mod groups;
+mod identities;
 mod nodes;
+mod ownership;
 mod tokens;
 mod users;
 
@@ -18,6 +20,7 @@ use photon_records::unix_ms;
 use uuid::Uuid;
 
 use self::change::Change;
+pub use self::tokens::TokenCreator;
 use crate::{
     DEFAULT_PROJECT, EditError, Project, name, project,
     records::{self, CountRecord, OwnerRecord, ProjectRecord},

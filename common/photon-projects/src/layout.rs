@@ -13,7 +13,7 @@ metadata_store::declare_records! {
     PROJECT_COUNT = "counts/projects", RollBack, Restore;
     /// `<SHA-256>`: a token's name and permissions. One that was revoked after the backup stays revoked.
     TOKENS = "tokens/", Edit, Restore;
-    /// `<name>`: the hash of the token with this name.
+    /// `<name>`, or `<project id>/<name>` for a member's token: the hash of the token with this name.
     TOKEN_NAMES = "token-names/", Edit, Restore;
     /// The number of tokens.
     TOKEN_COUNT = "counts/tokens", Edit, Restore;
@@ -31,6 +31,10 @@ metadata_store::declare_records! {
     USERS = "identity/users/", Keep, Edit;
     /// `<SHA-256>`: the user of a session.
     SESSIONS = "identity/sessions/", Keep, Discard;
+    /// `<credential id>`: a user's credential now belongs to its project.
+    HANDOVERS = "identity/handovers/", Keep, Restore;
+    /// The number of handovers.
+    HANDOVER_COUNT = "identity/handover-count", Keep, Restore;
 }
 
 /// The keys of [`crate::token_uses`].
@@ -56,6 +60,10 @@ pub mod control {
         IDENTITY = "identity/", Keep, Restore;
         /// `<user id>`: an Argon2id hash.
         PASSWORDS = "identity/passwords/", Keep, Restore;
+        /// `<user id>`: a sealed TOTP secret and the hashes of the recovery codes.
+        SECOND_FACTORS = "identity/second-factors/", Keep, Restore;
+        /// Whether all users with a password need a second factor.
+        LOGIN_POLICY = "identity/policy", Keep, Restore;
         /// The OIDC provider, with its sealed client secret.
         PROVIDER = "identity/provider", Keep, Restore;
         /// The nodes that are in maintenance or being removed.

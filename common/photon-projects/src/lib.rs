@@ -7,7 +7,7 @@
 //! OpenStack-compatible APIs.
 //!
 //! [`tenancy`] decides for all services which projects a caller sees, and [`domains`] which project owns a
-//! host name.
+//! host name. [`ownership`] ties credentials to the users who created them.
 //!
 //! # Invariants
 //! - [`DEFAULT_PROJECT`] always exists, even without FlareDB. It has no record.
@@ -31,6 +31,7 @@ mod lifetime;
 mod machine;
 mod name;
 pub mod openstack;
+pub mod ownership;
 mod project;
 mod records;
 mod store;
@@ -42,7 +43,7 @@ pub use self::{
     cache::Projects,
     credentials::credentials,
     domains::{DomainGrant, DomainGrants},
-    editor::Editor,
+    editor::{Editor, TokenCreator},
     error::EditError,
     machine::{JoinError, JoinTokenSpec, JoiningNode, Machine, MachineKeys},
     project::{DEFAULT_ACCOUNT, DEFAULT_PROJECT, Project, SYSTEM_ACCOUNT, SYSTEM_PROJECT},

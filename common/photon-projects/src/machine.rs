@@ -53,7 +53,7 @@ pub struct JoiningNode {
 /// The reason why a join failed. A rejected join changes nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// The token does not exist, or expired long ago.
+    /// The token does not exist, expired long ago, or was created by a user who is no longer an operator.
     #[error("unknown join token; create a new one: photon token create --join")]
     Unknown,
     /// The token has no uses left.

@@ -6,9 +6,12 @@ use metadata_store::{Entity, Namespace, Record, StoreError};
 use photon_runtime::{MemberRole, Principal, Role};
 use serde::{Deserialize, Serialize};
 
-use crate::layout::{ACCOUNTS, PROJECT_NAMES, TOKEN_NAMES};
 pub(crate) use crate::layout::{
     DOMAINS, JOIN_TOKENS, NODE_COUNTER, NODES, PROJECT_COUNT, PROJECTS, TOKEN_COUNT, TOKENS,
+};
+use crate::{
+    layout::{ACCOUNTS, PROJECT_NAMES, TOKEN_NAMES},
+    ownership::Ownership,
 };
 
 /// The namespace of all shared records. Services can read it, and operators with the admin role can write it.
@@ -34,6 +37,10 @@ pub(crate) fn token_name(name: &str) -> String {
     format!("{TOKEN_NAMES}{name}")
 }
 
+pub(crate) fn member_token_name(project: &str, name: &str) -> String {
+    format!("{TOKEN_NAMES}{project}/{name}")
+}
+
 pub(crate) fn join_token(sha256_hex: &str) -> String {
     format!("{JOIN_TOKENS}{sha256_hex}")
 }
@@ -53,6 +60,8 @@ pub(crate) struct JoinTokenRecord {
     pub(crate) expires_unix_ms: u64,
     /// Whether the joining nodes may become FlareDB and ChainFire voters.
     pub(crate) voter: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<Ownership>,
 }
 
 impl JoinTokenRecord {
@@ -149,18 +158,49 @@ pub struct StoredToken {
     pub sha256: String,
     /// When the token expires, if it does.
     pub expires_unix_ms: Option<u64>,
+    /// The user who created the token, if any.
+    pub owner: Option<Ownership>,
+    /// Whether a member created the token. Its name is then unique only within its project.
+    pub is_members: bool,
+}
+
+/// A token record of either kind, with the fields that earlier releases ignore.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct WithOwner<E> {
+    #[serde(flatten)]
+    pub(crate) record: E,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<Ownership>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_members: bool,
+}
+
+impl<E: Entity> Entity for WithOwner<E> {
+    const KIND: &'static str = E::KIND;
+    const SCHEMA: u32 = E::SCHEMA;
 }
 
 impl StoredToken {
     /// Decodes a record under [`TOKENS`].
     pub(crate) fn decode(record: &Record) -> Result<Self, StoreError> {
         let sha256 = record.key[TOKENS.len()..].to_owned();
-        match record.decode::<TokenRecord>() {
-            Ok(token) => Ok(Self { token, sha256, expires_unix_ms: None }),
-            Err(error) => {
-                let ExpiringTokenRecord { token, expires_unix_ms } = record.decode().or(Err(error))?;
-                Ok(Self { token, sha256, expires_unix_ms: Some(expires_unix_ms) })
+        match record.decode::<WithOwner<TokenRecord>>() {
+            Ok(WithOwner { record, owner, is_members }) => {
+                Ok(Self { token: record, sha256, expires_unix_ms: None, owner, is_members })
             }
+            Err(error) => {
+                let WithOwner { record, owner, is_members } = record.decode().or(Err(error))?;
+                let ExpiringTokenRecord { token, expires_unix_ms } = record;
+                Ok(Self { token, sha256, expires_unix_ms: Some(expires_unix_ms), owner, is_members })
+            }
+        }
+    }
+
+    /// The key of the index entry that reserves the token's name.
+    pub(crate) fn name_key(&self) -> String {
+        match self.token.grant.project().filter(|_| self.is_members) {
+            Some(project) => member_token_name(project, &self.token.name),
+            None => token_name(&self.token.name),
         }
     }
 
@@ -192,6 +232,9 @@ pub enum Grant {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TokenNameRecord {
     pub(crate) sha256: String,
+    /// The member who created the token, for the limit of each member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) user_id: Option<String>,
 }
 
 impl Entity for TokenNameRecord {

@@ -5,6 +5,7 @@
 //! /photon/identity/names/<name>         index from name to user
 //! /photon/identity/subjects/<SHA-256>   index from OIDC issuer and subject to user
 //! /photon/identity/sessions/<SHA-256>   index from a session's secret to user
+//! /photon/identity/invited/<SHA-256>    index from an invited address to user
 //! /photon/identity/groups/<SHA-256>     the roles of an OIDC group
 //! /photon/identity/count                the number of users
 //! ```
@@ -63,6 +64,12 @@ pub struct User {
     pub created_unix_ms: u64,
     /// When the user last logged in, or 0.
     pub last_login_unix_ms: u64,
+    /// The address that the provider gave at the last login, in lower case.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub email: Option<String>,
+    /// The verified address with which a new identity becomes this user, in lower case.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub invited_email: Option<String>,
 }
 
 impl Entity for User {
@@ -90,6 +97,22 @@ impl OidcIdentity {
         let Self { issuer, subject } = self;
         sha256_hex(format!("{}:{issuer}{subject}", issuer.len()).as_bytes())
     }
+}
+
+/// The provider's statements about a person who logs in.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct OidcClaims {
+    /// The name for a new user.
+    pub name: String,
+    /// Whether a token in the tokens file has that name.
+    pub is_name_reserved: bool,
+    /// The person's groups.
+    pub groups: Vec<String>,
+    /// The person's address, unless the provider calls it unverified.
+    pub email: Option<String>,
+    /// Whether the provider calls the address verified. Some providers do not say.
+    pub is_email_verified: bool,
 }
 
 /// A login. The secret is not stored.
@@ -234,7 +257,25 @@ impl User {
     /// The keys of the index entries that refer to this user.
     pub(crate) fn index_keys(&self) -> Vec<String> {
         let sessions = self.sessions.iter().map(|session| session_key(&session.sha256));
-        sessions.chain(self.oidc.as_ref().map(subject_key)).chain([name_key(&self.name)]).collect()
+        let subject = self.oidc.as_ref().map(subject_key);
+        let invitation = self.invited_email.as_deref().map(invitation_key);
+        sessions.chain(subject).chain(invitation).chain([name_key(&self.name)]).collect()
+    }
+
+    pub(crate) fn has_address(&self, email: &str) -> bool {
+        [Some(self.name.as_str()), self.email.as_deref(), self.invited_email.as_deref()]
+            .contains(&Some(email))
+    }
+
+    /// Replaces the way to log in, and ends everything that the earlier one has started.
+    pub(crate) fn set_identity(&mut self, identity: Option<OidcIdentity>) {
+        self.invited_email = None;
+        if self.oidc != identity {
+            self.oidc = identity;
+            self.groups.clear();
+            self.sessions.clear();
+            self.password_version += 1;
+        }
     }
 
     pub(crate) fn add_session(&mut self, session: Session) {
@@ -255,6 +296,10 @@ pub(crate) fn name_key(name: &str) -> String {
 
 pub(crate) fn subject_key(identity: &OidcIdentity) -> String {
     format!("{PREFIX}subjects/{}", identity.digest())
+}
+
+pub(crate) fn invitation_key(email: &str) -> String {
+    format!("{PREFIX}invited/{}", sha256_hex(email.as_bytes()))
 }
 
 pub(crate) fn session_key(sha256_hex: &str) -> String {

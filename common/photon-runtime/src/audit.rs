@@ -11,15 +11,17 @@
 //!   that is killed in between leaves an entry whose outcome is unknown.
 //! - A response waits until its entry is in the file, unless the disk fails or stalls. Calls then continue,
 //!   because deletions are needed to free space, and the process reports a warning.
-//! - Only allowlisted fields of a message are read (`fields`). Error messages are not recorded.
+//! - Only the public fields of a message are read (`classes`). Error messages are not recorded.
 //! - Calls between services are not recorded.
 
 mod call;
+mod classes;
 mod entry;
 pub(crate) mod fields;
 pub(crate) mod policy;
 mod refusals;
 mod spool;
+mod values;
 
 use std::{
     net::IpAddr,
@@ -30,6 +32,7 @@ use std::{
 use self::spool::Spool;
 pub use self::{
     call::{Call, current},
+    classes::unclassified_fields,
     entry::{Entry, Outcome},
     spool::{SPOOL_DIR, segment_number},
 };

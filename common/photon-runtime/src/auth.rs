@@ -4,6 +4,7 @@
 //! connection with a valid certificate, because the caller intended another identity. Anonymous access does
 //! not exist and cannot be configured.
 
+mod member_call;
 mod source;
 mod tokens;
 
@@ -20,6 +21,7 @@ use rustls_pki_types::CertificateDer;
 use tokio::{sync::Notify, time::sleep};
 use tonic::Status;
 
+pub(crate) use self::member_call::{MemberCall, explain_denial};
 use self::tokens::Tokens;
 pub use self::{
     source::{TokenSource, TokensUnread},
@@ -221,7 +223,7 @@ impl Authenticator {
     }
 }
 
-fn bearer(credential: &[u8]) -> Option<&str> {
+pub(crate) fn bearer(credential: &[u8]) -> Option<&str> {
     let (scheme, token) = std::str::from_utf8(credential).ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }

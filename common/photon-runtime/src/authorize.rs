@@ -200,7 +200,7 @@ impl fmt::Display for Resource<'_> {
 
 impl From<Denied> for Status {
     fn from(denied: Denied) -> Self {
-        Self::permission_denied(denied.to_string())
+        Self::permission_denied(crate::auth::explain_denial(denied.to_string()))
     }
 }
 

@@ -28,7 +28,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 pub use self::gate::FeatureGate;
 pub use crate::levels::{
     APPLICATIONS, CURRENT, DISASTER_RECOVERY, FAILOVER_CAPACITY, INSTANCE_PROTECTION, LAN_NETWORKS,
-    OBJECT_PLACEMENT, OWNERS, PROJECT_ISOLATION, SECRET_ROTATION, USERS,
+    OBJECT_PLACEMENT, OWNERS, PROJECT_ISOLATION, SECRET_ROTATION, USER_CREDENTIALS, USERS,
 };
 use crate::{BoxError, ClientTls, errors::chain, health::PROCESS_METADATA, read_text, roster::Roster};
 

@@ -1,7 +1,7 @@
 //! The numbers of the [feature levels](crate::feature_level).
 
 /// The feature level of this build. Raise it with each change that must wait for all nodes.
-pub const CURRENT: u32 = OWNERS;
+pub const CURRENT: u32 = USER_CREDENTIALS;
 
 /// The level that adds the system project, name ownership, shared ports, closed nodes, project budgets and
 /// tunnel encryption.
@@ -37,3 +37,6 @@ pub const LAN_NETWORKS: u32 = 10;
 
 /// The level that adds owners and users across services, and the records of sites.
 pub const OWNERS: u32 = 11;
+
+/// The level that adds owners of credentials, members' tokens, invitations and second factors.
+pub const USER_CREDENTIALS: u32 = 12;

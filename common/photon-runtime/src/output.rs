@@ -2,8 +2,13 @@
 //!
 //! All binaries use this module, so that `photon` and the services' own commands have consistent output. Data
 //! goes to stdout. A broken pipe (`photon … | head`) is not an error.
+//!
+//! Text may come from other users, so every function except [`bytes`] escapes control characters.
 
-use std::io::{self, Write as _};
+use std::{
+    borrow::Cow,
+    io::{self, Write as _},
+};
 
 use comfy_table::{ContentArrangement, Table, presets::NOTHING};
 use serde::Serialize;
@@ -58,7 +63,7 @@ impl Output {
     pub fn item<R: Row>(self, row: &R) -> io::Result<()> {
         match self {
             Self::Json => line(&serde_json::to_string(row)?),
-            Self::Table => line(&row.cells().join("  ")),
+            Self::Table => line(&printable(&row.cells().join("  "))),
         }
     }
 }
@@ -68,7 +73,7 @@ impl Output {
 /// # Errors
 /// When stdout cannot be written.
 pub fn line(text: &str) -> io::Result<()> {
-    bytes(format!("{text}\n").as_bytes())
+    bytes(format!("{}\n", printable_lines(text)).as_bytes())
 }
 
 /// Writes raw bytes to stdout.
@@ -85,7 +90,42 @@ pub fn bytes(bytes: &[u8]) -> io::Result<()> {
 
 /// Writes a line to stderr with secrets redacted. Write errors are ignored.
 pub fn remark(text: &str) {
-    drop(writeln!(io::stderr().lock(), "{}", hide(text)));
+    drop(writeln!(io::stderr().lock(), "{}", printable_lines(&hide(text))));
+}
+
+/// Whether a character controls a terminal or reorders the text around it.
+pub(crate) fn is_unprintable(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Escapes the characters that control a terminal, including line ends and tabs.
+pub fn printable(text: &str) -> Cow<'_, str> {
+    escape(text, is_unprintable)
+}
+
+/// Like [`printable`], but keeps line feeds and tabs.
+pub fn printable_lines(text: &str) -> Cow<'_, str> {
+    escape(text, |character| is_unprintable(character) && !matches!(character, '\n' | '\t'))
+}
+
+/// Uses JSON's notation, so that escaping a JSON document does not change its value.
+fn escape(text: &str, is_escaped: fn(char) -> bool) -> Cow<'_, str> {
+    if !text.contains(is_escaped) {
+        return Cow::Borrowed(text);
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if is_escaped(character) {
+            escaped.push_str(&format!("\\u{:04x}", u32::from(character)));
+        } else {
+            escaped.push(character);
+        }
+    }
+    Cow::Owned(escaped)
+}
+
+fn printable_cells<R: Row>(row: &R) -> Vec<String> {
+    row.cells().iter().map(|cell| printable_lines(cell).into_owned()).collect()
 }
 
 /// Larger tables are aligned by character count, because measuring display width is slow.
@@ -94,7 +134,7 @@ const MEASURED_CHARS_MAX: usize = 1 << 20;
 fn table<R: Row>(rows: &[R]) -> String {
     let mut cells = Vec::with_capacity(rows.len());
     for row in rows {
-        cells.push(row.cells());
+        cells.push(printable_cells(row));
     }
     layout(R::COLUMNS, cells)
 }
@@ -168,6 +208,17 @@ mod tests {
         assert_eq!(text, "NAME    COUNT\na       1\nlonger  22");
         let rows = [Pair("a", 1), Pair("longer", 22)].map(|pair| pair.cells());
         assert_eq!(align_by_char_count(Pair::COLUMNS, &rows), text);
+    }
+
+    #[test]
+    fn control_characters_are_escaped_and_json_keeps_its_value() {
+        let text = "a\u{1b}[2K\r\u{9b}\u{202e}é";
+        assert!(table(&[Pair(text, 1)]).ends_with(r"a\u001b[2K\u000d\u009b\u202eé  1"));
+
+        let json = serde_json::to_string_pretty(&[text]).unwrap();
+        let json = printable_lines(&json);
+        assert!(!json.contains('\u{9b}'));
+        assert_eq!(serde_json::from_str::<[String; 1]>(&json).unwrap(), [text]);
     }
 
     #[test]

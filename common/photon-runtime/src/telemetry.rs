@@ -29,7 +29,7 @@ pub fn init(config: &LogConfig, default_directives: &str) -> Result<(), ConfigEr
         LogFormat::Json => false,
     };
     let result = match is_human {
-        true => builder.with_ansi(stderr().is_terminal()).finish().try_init(),
+        true => builder.with_ansi(false).finish().try_init(),
         false => builder.json().flatten_event(true).finish().try_init(),
     };
     // Keep an existing subscriber, such as one that a test installed.
@@ -40,15 +40,14 @@ pub fn init(config: &LogConfig, default_directives: &str) -> Result<(), ConfigEr
     Ok(())
 }
 
-/// Writes log lines without source locations. Each write must be one complete line.
+/// Writes log lines without source locations or control characters. Each write must be one complete line.
 struct LogWriter(RedactingWriter);
 
 impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        match strip_source_location(line) {
-            Some(stripped) => self.0.write_all(&stripped)?,
-            None => self.0.write_all(line)?,
-        }
+        let stripped = strip_source_location(line);
+        let text = String::from_utf8_lossy(stripped.as_deref().unwrap_or(line));
+        self.0.write_all(crate::output::printable_lines(&text).as_bytes())?;
         Ok(line.len())
     }
 

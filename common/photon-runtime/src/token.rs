@@ -91,6 +91,16 @@ pub fn split_scope(credential: &str) -> (&str, Option<&str>) {
     credential.split_once(SCOPE_SEPARATOR).map_or((credential, None), |(secret, scope)| (secret, Some(scope)))
 }
 
+/// Returns a request's bearer token, exactly as authentication reads it.
+pub fn bearer_token<T>(request: &tonic::Request<T>) -> Option<&str> {
+    crate::auth::bearer(request.metadata().get("authorization")?.as_bytes())
+}
+
+/// Returns the hash under which a request's token or session is stored.
+pub fn credential_sha256<T>(request: &tonic::Request<T>) -> Option<String> {
+    Some(digest_hex(split_scope(bearer_token(request)?).0))
+}
+
 fn is_scope(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     (1..=SCOPE_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_allowed)

@@ -74,6 +74,9 @@ pub struct TsigKey {
     pub names: Vec<String>,
     /// Types that it may update; empty allows all.
     pub types: Vec<u16>,
+    /// The user who created the key, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ownership: Option<photon_projects::ownership::Ownership>,
 }
 
 /// A server that receives NOTIFY.

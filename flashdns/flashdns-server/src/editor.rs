@@ -63,7 +63,7 @@ pub struct Editor {
     zone_locks: Arc<[Mutex<()>; ZONE_LOCK_COUNT]>,
     project_locks: ProjectLocks,
     /// The source of domain grants.
-    projects: Option<Projects>,
+    pub(crate) projects: Option<Projects>,
     scope: Scope,
     /// The settings in the backup, if this editor restores a zone.
     restored: Option<Arc<Settings>>,

@@ -4,6 +4,7 @@
 //! Keys belong to one zone, and nothing is transferred or updated without one.
 
 mod activity;
+mod audit;
 pub(crate) mod lag;
 pub(crate) mod notify;
 pub(crate) mod replays;
@@ -18,7 +19,8 @@ use flashdns_core::{
     rtype,
     tsig::{self, Session},
 };
-use photon_runtime::{Budget, BudgetPermit, errors::chain};
+use photon_projects::ownership::OwnerState;
+use photon_runtime::{Budget, BudgetPermit, audit::AuditLog, errors::chain};
 use tokio::sync::Semaphore;
 
 use self::{
@@ -56,11 +58,30 @@ pub(crate) struct Primary {
     pub(crate) editor: Editor,
     pub(crate) status: ServingStatus,
     pub(crate) activity: Activity,
+    pub(crate) audit_log: Option<AuditLog>,
     replays: Replays,
     transfers: Arc<Semaphore>,
     updates: Arc<Semaphore>,
     project_transfers: Budget,
     project_updates: Budget,
+}
+
+/// The reason why a user's key allows neither transfers nor updates.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+enum Suspension {
+    #[error("the key is suspended, because its owner's access has ended")]
+    AccessEnded,
+    #[error("the key's owner cannot be checked yet")]
+    UsersNotLoaded,
+}
+
+impl Suspension {
+    fn rcode(self) -> Rcode {
+        match self {
+            Self::AccessEnded => Rcode::Refused,
+            Self::UsersNotLoaded => Rcode::ServFail,
+        }
+    }
 }
 
 fn single_response(message: &Message) -> Responses {
@@ -89,6 +110,7 @@ impl Primary {
             editor,
             status: ServingStatus::new(),
             activity: Activity::default(),
+            audit_log: None,
             replays: Replays::default(),
             transfers,
             updates,
@@ -127,12 +149,16 @@ impl Primary {
         let zone_and_key = zone_and_key.filter(|(zone, _)| {
             question.owner == *zone.current.zone.name() && question.class == rtype::CLASS_IN
         });
+        let suspension = zone_and_key.as_ref().and_then(|(_, key)| self.suspension(key));
         let responses = match (request.opcode(), question.rtype, zone_and_key) {
             (opcode::UPDATE, rtype::SOA, Some((zone, key))) => {
                 let id = UpdateId::new(session.last_mac());
                 single_response(&request.response(self.update(&zone, &key, &request, id, client).await))
             }
             (opcode::UPDATE, _, Some(_)) => self.refuse(&request, client, Rcode::FormErr, "it is malformed"),
+            (_, rtype::AXFR | rtype::IXFR, _) if let Some(suspension) = suspension => {
+                self.refuse(&request, client, suspension.rcode(), &suspension.to_string())
+            }
             (_, rtype::AXFR | rtype::IXFR, Some((zone, key))) if key.transfer => {
                 match self.transfer(&zone, &request, client, transport).await {
                     Ok(responses) => {
@@ -158,6 +184,13 @@ impl Primary {
             session.sign(&mut response, clock::unix_s());
             response
         }))
+    }
+
+    fn suspension(&self, key: &TsigKey) -> Option<Suspension> {
+        match self.editor.projects.as_ref()?.owner_state(key.ownership.as_ref()?) {
+            OwnerState::Unknown => Some(Suspension::UsersNotLoaded),
+            state => (!state.is_valid()).then_some(Suspension::AccessEnded),
+        }
     }
 
     fn refuse(&self, request: &Message, client: IpAddr, rcode: Rcode, reason: &str) -> Responses {

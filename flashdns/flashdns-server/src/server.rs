@@ -89,7 +89,8 @@ impl Service for FlashDns {
         let responder = Responder::new(&config.dns, secrets.cookie_secret());
         let projects = Projects::follow(&config.metadata, &context);
         let editor = Editor::new(store.clone()).with_projects(projects.clone());
-        let primary = Primary::new(responder.clone(), secrets.clone(), editor);
+        let mut primary = Primary::new(responder.clone(), secrets.clone(), editor);
+        primary.audit_log = Some(context.audit.clone());
         let status = &primary.status;
         let publisher =
             Publisher::new(responder.clone(), primary.directory.clone(), status.clone(), secrets.clone());

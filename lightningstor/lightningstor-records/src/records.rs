@@ -263,6 +263,9 @@ pub struct AccessKeyRecord {
     pub is_viewers: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<KeyScope>,
+    /// The user who created the key, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ownership: Option<photon_projects::ownership::Ownership>,
 }
 
 /// The restrictions of a scoped key. They never grant anything.

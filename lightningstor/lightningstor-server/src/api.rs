@@ -27,8 +27,10 @@ use lightningstor_proto::v1::{
     ListAccessKeysRequest, ListAccessKeysResponse, access_keys_server::AccessKeys,
 };
 use metadata_store::{Compare, MetadataStore as _, Record, StoreError, Token, Version, Write};
-use photon_projects::{Project, Projects, SYSTEM_PROJECT};
-use photon_runtime::{Action, Resource, authorize, errors::chain, principal};
+use photon_projects::{Grant, Project, Projects, SYSTEM_PROJECT, ownership::Ownership};
+use photon_runtime::{
+    Action, Resource, UserRef, authorize, errors::chain, feature_level::FeatureGate, principal,
+};
 use tonic::{Request, Response, Status};
 
 use self::visibility::Caller;
@@ -67,12 +69,36 @@ pub(crate) struct Api {
     /// The endpoint is a domain name, which may lead to other nodes.
     is_endpoint_shared: bool,
     region: String,
+    credentials_gate: FeatureGate,
+}
+
+/// A caller that creates an access key, and the user who will own it.
+struct KeyCreator {
+    caller: Caller,
+    user: Option<UserRef>,
 }
 
 impl Api {
-    pub(crate) fn new(objects: Objects, projects: Projects, endpoint: String, config: &S3Config) -> Self {
+    pub(crate) fn new(
+        objects: Objects,
+        projects: Projects,
+        endpoint: String,
+        config: &S3Config,
+        credentials_gate: FeatureGate,
+    ) -> Self {
         let is_endpoint_shared = !config.domains.is_empty();
-        Self { objects, projects, endpoint, is_endpoint_shared, region: config.region.clone() }
+        Self {
+            objects,
+            projects,
+            endpoint,
+            is_endpoint_shared,
+            region: config.region.clone(),
+            credentials_gate,
+        }
+    }
+
+    fn admit_creator<T>(&self, request: &Request<T>, action: Action) -> Result<KeyCreator, Status> {
+        Ok(KeyCreator { caller: Caller::admit(request, action)?, user: self.projects.creator(request)? })
     }
 
     async fn project(&self, caller: &Caller, id_or_name: &str) -> Result<Project, Status> {
@@ -81,13 +107,13 @@ impl Api {
 
     async fn create_key(
         &self,
-        caller: &Caller,
+        creator: &KeyCreator,
         request: CreateAccessKeyRequest,
         scope: Option<KeyScope>,
     ) -> Result<Response<CreateAccessKeyResponse>, Status> {
         let id = new_key_id("PK");
         let secret = new_secret();
-        let record = self.new_key_record(caller, request, scope, &id, &secret).await?;
+        let record = self.new_key_record(creator, request, scope, &id, &secret).await?;
         let kind = if record.is_viewers { Kind::ViewersKey } else { Kind::AccessKey };
         let change = key_creation(&id, &record)?;
         let result = self.objects.quota_usage.commit_create(&record.project, kind, &change).await;
@@ -103,7 +129,7 @@ impl Api {
     /// Authorizes and validates a new access key, and returns its record.
     async fn new_key_record(
         &self,
-        caller: &Caller,
+        KeyCreator { caller, user }: &KeyCreator,
         request: CreateAccessKeyRequest,
         scope: Option<KeyScope>,
         id: &str,
@@ -117,7 +143,12 @@ impl Api {
             return Err(Status::invalid_argument(message));
         }
         let sealed = self.objects.catalog.seal(id, scope.as_ref(), secret);
+        let needs = match is_read_only {
+            true => Grant::Viewer { project: project.id.clone() },
+            false => Grant::Editor { project: project.id.clone() },
+        };
         Ok(AccessKeyRecord {
+            ownership: user.clone().map(|user| Ownership::new(user, needs)),
             is_viewers: caller.allow(Action::Write, &project.id).is_err(),
             project: project.id,
             account: Account(project.account),
@@ -157,6 +188,12 @@ impl Api {
             comment: record.comment,
             created_unix_ms: i64::try_from(record.created_unix_ms).unwrap_or(i64::MAX),
             is_read_only: record.reader.is_some(),
+            owner: record.ownership.map(|ownership| v1::CredentialOwner {
+                state: self.projects.owner_state(&ownership).name().to_owned(),
+                user: ownership.user_name,
+                user_id: ownership.user_id,
+                credential_id: ownership.credential_id,
+            }),
             scope: record.scope.map(|scope| v1::KeyScope {
                 bucket: scope.bucket.unwrap_or_default(),
                 prefix: scope.prefix,
@@ -176,7 +213,8 @@ fn key_action(is_read_only: bool) -> Action {
 async fn find_project(projects: &Projects, caller: &Caller, id_or_name: &str) -> Result<Project, Status> {
     let reference = if id_or_name.is_empty() { caller.project() } else { id_or_name };
     let project = projects.find(reference).await.map_err(|error| store_status(&error))?;
-    project.filter(|project| caller.sees(&project.id)).ok_or_else(|| {
+    let project = project.filter(|project| caller.sees(&project.id));
+    project.inspect(|project| photon_runtime::audit::current().set_project(&project.id)).ok_or_else(|| {
         Status::not_found(format!("there is no project {reference:?}; see: photon project list"))
     })
 }
@@ -286,15 +324,15 @@ impl AccessKeys for Api {
         &self,
         request: Request<CreateAccessKeyRequest>,
     ) -> Result<Response<CreateAccessKeyResponse>, Status> {
-        let caller = Caller::admit(&request, key_action(request.get_ref().is_read_only))?;
-        self.create_key(&caller, request.into_inner(), None).await
+        let creator = self.admit_creator(&request, key_action(request.get_ref().is_read_only))?;
+        self.create_key(&creator, request.into_inner(), None).await
     }
 
     async fn create_scoped_access_key(
         &self,
         request: Request<CreateScopedAccessKeyRequest>,
     ) -> Result<Response<CreateAccessKeyResponse>, Status> {
-        let caller = Caller::admit(&request, key_action(request.get_ref().is_read_only))?;
+        let creator = self.admit_creator(&request, key_action(request.get_ref().is_read_only))?;
         let CreateScopedAccessKeyRequest { project, comment, is_read_only, bucket, prefix, lifetime_s } =
             request.into_inner();
         let scope = key_scope(&bucket, &prefix, lifetime_s)?;
@@ -303,8 +341,9 @@ impl AccessKeys for Api {
                 "at least one of is_read_only, bucket and lifetime_s is required",
             ));
         }
-        self.check_scope(&caller, &scope).await?;
-        self.create_key(&caller, CreateAccessKeyRequest { project, comment, is_read_only }, Some(scope)).await
+        self.check_scope(&creator.caller, &scope).await?;
+        self.create_key(&creator, CreateAccessKeyRequest { project, comment, is_read_only }, Some(scope))
+            .await
     }
 
     async fn list_access_keys(
@@ -343,8 +382,8 @@ impl AccessKeys for Api {
         }
         if record.reader != Some(caller.principal().to_string()) {
             caller.allow(Action::Write, &record.project)?;
-            photon_runtime::audit::current().set_project(&record.project);
         }
+        photon_runtime::audit::current().set_project(&record.project);
         access_keys::delete(&self.objects, entry).await.map_err(|error| commit_status(&error))?;
         Ok(Response::new(DeleteAccessKeyResponse {}))
     }

@@ -182,7 +182,9 @@ impl Catalog {
                 self.0.sealing.open(&sealing_purpose(id, record.scope.as_ref()), &record.sealed_secret);
             let secret = secret.map_err(|source| KeyError::Decryption { id: id.to_owned(), source })?;
             let owner = Owner { project: record.project, account: record.account };
-            Ok(Arc::new(AccessKey::new(owner, record.reader.is_some(), record.scope, secret)))
+            let mut key = AccessKey::new(owner, record.reader.is_some(), record.scope, secret);
+            key.ownership = record.ownership;
+            Ok(Arc::new(key))
         })
     }
 
@@ -246,6 +248,7 @@ mod tests {
             reader: None,
             is_viewers: false,
             scope: None,
+            ownership: None,
         };
         let value = metadata_store::encode(&record).unwrap();
         catalog.0.store.compare_and_set(&keys::access_key(id), expected_version, value).await.unwrap()

@@ -162,7 +162,8 @@ impl Service for LightningStor {
             ServiceInfo::control_api(Self::NAME, &context),
             &context,
         )?;
-        let api = Api::new(objects.clone(), projects.clone(), endpoint, &config.s3);
+        let credentials_gate = context.feature_gate(photon_runtime::feature_level::USER_CREDENTIALS);
+        let api = Api::new(objects.clone(), projects.clone(), endpoint, &config.s3, credentials_gate);
         let buckets = BucketsApi {
             objects: objects.clone(),
             projects: projects.clone(),

@@ -6,6 +6,7 @@
 mod browser;
 pub(crate) mod password;
 mod project;
+pub(crate) mod second_factor;
 pub(crate) mod session;
 
 use std::{

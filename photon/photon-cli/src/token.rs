@@ -20,13 +20,14 @@ use crate::{
     context::{self, Context},
     convention::json,
     failure::Misuse,
+    login::session,
     outcome::report,
     output::{Output, Row, line, remark},
     project,
     route::{Route, full_as_conflict},
     selection::{self, lookup::Project},
     service::{collect_pages, duration::parse_duration},
-    user::{Voter, known_time, time_or},
+    user::{Voter, credentials::Owner, known_time, role, time_or},
 };
 
 /// Subcommands for tokens.
@@ -120,6 +121,8 @@ struct TokenRow {
     created_unix_ms: u64,
     expires_unix_ms: Option<u64>,
     last_used_unix_ms: Option<u64>,
+    #[serde(flatten)]
+    owner: Owner,
 }
 
 impl TokenRow {
@@ -133,12 +136,13 @@ impl TokenRow {
             created_unix_ms: token.created_unix_ms,
             expires_unix_ms: known_time(token.expires_unix_ms),
             last_used_unix_ms: known_time(token.last_used_unix_ms),
+            owner: token.owner.map(|owner| Owner::new(owner.user, owner.state)).unwrap_or_default(),
         }
     }
 }
 
 impl Row for TokenRow {
-    const COLUMNS: &'static [&'static str] = &["NAME", "ROLE", "PROJECT", "EXPIRES", "LAST USED"];
+    const COLUMNS: &'static [&'static str] = &["NAME", "ROLE", "PROJECT", "EXPIRES", "LAST USED", "OWNER"];
 
     fn cells(&self) -> Vec<String> {
         let project = self.project_name.as_ref().or(self.project.as_ref());
@@ -149,6 +153,7 @@ impl Row for TokenRow {
             project.cloned().unwrap_or_else(|| "all".to_owned()),
             if is_expired { "expired".to_owned() } else { time_or(self.expires_unix_ms, "never") },
             time_or(self.last_used_unix_ms, "-"),
+            self.owner.cell(),
         ]
     }
 }
@@ -186,11 +191,19 @@ fn not_found(name: &str) -> EditError {
 async fn revoke(route: &Route, name: &str) -> Result<()> {
     match route {
         Route::Api(voter) => {
-            let request = voter.request(RevokeTokenRequest { name: name.to_owned() });
+            let request = voter.request(RevokeTokenRequest {
+                name: name.to_owned(),
+                project: selection::project().unwrap_or_default(),
+            });
             TokensClient::new(voter.channel.clone()).revoke_token(request).await?;
         }
         Route::Direct(access) => {
-            access.open().await?.ok_or_else(|| not_found(name))?.revoke_token(name).await?
+            let editor = access.open().await?.ok_or_else(|| not_found(name))?;
+            let project_id = match selection::project() {
+                Some(project) => Some(editor.project(&project).await?.id),
+                None => None,
+            };
+            editor.revoke_stored_token(&editor.token(name, project_id.as_deref()).await?).await?;
         }
     }
     Ok(())
@@ -218,7 +231,13 @@ async fn create(args: Create, context: &Context, output: Output, timeout_s: u64)
     let project = project.or_else(selection::project);
     let project = match role {
         Role::Admin => None,
-        _ => Some(project_id(&route, project.as_deref().unwrap_or(DEFAULT_PROJECT)).await?),
+        _ => {
+            let project = match project {
+                Some(project) => project,
+                None => default_project(&route).await?,
+            };
+            Some(project_id(&route, &project).await?)
+        }
     };
     let request = CreateTokenRequest {
         name: name.clone(),
@@ -249,6 +268,15 @@ async fn create(args: Create, context: &Context, output: Output, timeout_s: u64)
     }
     remark(&hint);
     Ok(())
+}
+
+/// Returns the project of a member's session, and `default` for an operator.
+async fn default_project(route: &Route) -> Result<String> {
+    let scope = match route {
+        Route::Api(voter) if role::is_member(voter).await? => session::current_project(&voter.context),
+        _ => None,
+    };
+    Ok(scope.unwrap_or_else(|| DEFAULT_PROJECT.to_owned()))
 }
 
 async fn project_id(route: &Route, id_or_name: &str) -> Result<String> {
@@ -327,12 +355,15 @@ async fn list_details(route: &Route) -> Result<Vec<TokenDetails>> {
                 // A cloud without `photon-join` records no uses.
                 None => HashMap::new(),
             };
-            Ok(editor
-                .stored_tokens()
-                .await?
-                .into_iter()
-                .map(|stored| tokens::details(stored, &uses))
-                .collect())
+            let mut details = Vec::new();
+            for stored in editor.stored_tokens().await? {
+                let state = match &stored.owner {
+                    Some(owner) => Some(editor.owner_state(owner).await?),
+                    None => None,
+                };
+                details.push(tokens::details(stored, state, &uses));
+            }
+            Ok(details)
         }
     }
 }
@@ -343,9 +374,15 @@ pub(crate) async fn project_of_token(
     timeout_s: u64,
 ) -> Result<Option<Project>> {
     let route = Route::select(context, timeout_s).await?;
-    let token = list_details(&route).await?.into_iter().find(|token| token.name == name);
-    let Some(token) = token else { return Ok(None) };
-    let project = project::list(&route).await?.into_iter().find(|project| project.id == token.project_id);
-    let name = project.map(|project| project.name).unwrap_or_default();
-    Ok(Some(Project { id: token.project_id, name }))
+    let projects = project::list(&route).await?;
+    let owner = |token: TokenDetails| {
+        let project = projects.iter().find(|project| project.id == token.project_id);
+        Project {
+            name: project.map(|project| project.name.clone()).unwrap_or_default(),
+            id: token.project_id,
+        }
+    };
+    let tokens = list_details(&route).await?.into_iter().filter(|token| token.name == name);
+    // Members of several projects may use the same name.
+    Ok(tokens.map(owner).min_by_key(|project| !selection::includes(&project.id, &project.name)))
 }

@@ -1,8 +1,11 @@
 //! `photon user`: the people who log in. Its submodules have `photon role`, `session` and `oidc`.
 
+pub(crate) mod credentials;
+mod identity;
 pub(crate) mod oidc;
 pub(crate) mod role;
 pub(crate) mod session;
+mod totp;
 
 use std::time::Duration;
 
@@ -46,14 +49,22 @@ pub(crate) enum Command {
         #[arg(long)]
         ask_password: bool,
     },
+    /// Create a user for the first login through the OIDC provider with this verified address.
+    Invite {
+        /// Email address, which becomes the user's name.
+        email: String,
+    },
     /// List users with their roles.
     List,
-    /// End a user's sessions and refuse further logins.
+    /// End a user's sessions, refuse further logins, and suspend and list the user's credentials.
     Disable {
         /// User name or ID.
         user: String,
+        /// First hand the user's credentials to their projects, like `photon user hand-over --all`.
+        #[arg(long)]
+        hand_over: bool,
     },
-    /// Let a disabled user log in again.
+    /// Let a disabled user log in again, and resume the user's credentials.
     Enable {
         /// User name or ID.
         user: String,
@@ -77,6 +88,23 @@ pub(crate) enum Command {
     /// Change your own password, and end your other sessions. Without a terminal, stdin has the current and
     /// the new password on one line each.
     ChangePassword,
+    /// List the tokens and keys that depend on a user, and the user's SSH keys.
+    Credentials {
+        /// User name or ID.
+        user: String,
+    },
+    /// Hand a user's credentials to their projects for good, so that they work without the user.
+    HandOver(credentials::HandOver),
+    /// Let an existing user log in through the OIDC provider, in place of a password or an earlier identity.
+    Link(identity::Link),
+    /// Remove a user's OIDC identity and invitation.
+    Unlink {
+        /// User name or ID.
+        user: String,
+    },
+    /// Manage authenticators as the second factor of passwords.
+    #[command(subcommand)]
+    Totp(totp::Command),
 }
 
 /// A connection to a voter's API.
@@ -138,6 +166,11 @@ struct UserRow {
     roles: Vec<Grant>,
     issuer: Option<String>,
     subject: Option<String>,
+    invited_email: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    has_totp: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    needs_totp: Option<bool>,
     created_unix_ms: u64,
     last_login_unix_ms: Option<u64>,
     /// Only right after it was generated.
@@ -154,9 +187,24 @@ impl From<cloud::User> for UserRow {
             roles: user.roles.into_iter().map(Grant::from).collect(),
             issuer: non_empty(user.issuer),
             subject: non_empty(user.subject),
+            invited_email: non_empty(user.invited_email),
+            has_totp: None,
+            needs_totp: None,
             created_unix_ms: user.created_unix_ms,
             last_login_unix_ms: known_time(user.last_login_unix_ms),
             password: String::new(),
+        }
+    }
+}
+
+impl UserRow {
+    fn login_method(&self) -> &'static str {
+        match self {
+            Self { invited_email: Some(_), .. } => "invited",
+            Self { issuer: Some(_), .. } => "oidc",
+            Self { has_totp: Some(true), .. } => "password, TOTP",
+            Self { needs_totp: Some(true), .. } => "password, must set up TOTP",
+            _ => "password",
         }
     }
 }
@@ -169,7 +217,7 @@ impl Row for UserRow {
         vec![
             self.name.clone(),
             if self.is_disabled { "disabled" } else { "enabled" }.to_owned(),
-            if self.issuer.is_some() { "oidc" } else { "password" }.to_owned(),
+            self.login_method().to_owned(),
             roles.join(", "),
             time_or(self.last_login_unix_ms, "never"),
         ]
@@ -208,23 +256,29 @@ pub(crate) async fn run(
             ));
             voter.remark_login_command(&format!("--user {name}"));
         }
+        Command::Invite { email } => identity::invite(&voter, email, output).await?,
+        Command::Link(arguments) => identity::link(&voter, arguments).await?,
+        Command::Unlink { user } => identity::unlink(&voter, user).await?,
+        Command::Credentials { user } => credentials::list(&voter, &user, output).await?,
+        Command::HandOver(arguments) => credentials::hand_over(&voter, arguments, output).await?,
+        Command::Totp(command) => totp::run(&voter, command, output).await?,
         Command::List => {
-            output.rows(&voter.list_users().await?.into_iter().map(UserRow::from).collect::<Vec<_>>())?
+            let mut rows: Vec<_> = voter.list_users().await?.into_iter().map(UserRow::from).collect();
+            totp::annotate(&voter, &mut rows).await?;
+            output.rows(&rows)?;
         }
-        Command::Disable { user } => {
-            let user = voter.users().disable_user(voter.request(UserRequest { user })).await?.into_inner();
-            report(&format!("disabled {}; services refuse the user's sessions within seconds", user.name))?;
-            remark(session::REMAINING_ACCESS);
-        }
+        Command::Disable { user, hand_over } => credentials::disable(&voter, user, hand_over, output).await?,
         Command::Enable { user } => {
             let user = voter.users().enable_user(voter.request(UserRequest { user })).await?.into_inner();
             report(&format!("enabled {}", user.name))?;
         }
         Command::Delete { user, yes } => {
-            confirm(&format!("This deletes the user {user}."), yes, NonInteractive::Done)?;
-            voter.users().delete_user(voter.request(UserRequest { user: user.clone() })).await?;
-            report(&format!("deleted {user}"))?;
-            remark(session::REMAINING_ACCESS);
+            confirm(
+                &format!("This deletes the user {user}, and suspends the user's credentials."),
+                yes,
+                NonInteractive::Done,
+            )?;
+            credentials::delete(&voter, user, output).await?;
         }
         Command::ResetPassword { user, ask_password } => {
             let message = ResetPasswordRequest { user, password: new_password(ask_password)? };

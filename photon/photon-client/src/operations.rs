@@ -3,6 +3,7 @@
 //! The control plane runs this code for its callers. The CLI runs it only for a cloud whose API is down, older
 //! or absent. Results are the API's messages, so the CLI prints both cases alike.
 
+pub mod credentials;
 pub mod domains;
 pub mod exposure;
 pub mod nodes;

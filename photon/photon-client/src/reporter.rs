@@ -52,7 +52,10 @@ impl Reporter {
             Self::Terminal if spinner.is_hidden() => with_progress(work, progress).await,
             Self::Terminal => {
                 spinner.enable_steady_tick(SPINNER_INTERVAL);
-                let output = on_change(work, progress, |text| spinner.set_message(text)).await;
+                let output = on_change(work, progress, |text| {
+                    spinner.set_message(photon_runtime::output::printable(&text).into_owned())
+                })
+                .await;
                 spinner.finish_and_clear();
                 output
             }

@@ -60,7 +60,9 @@ pub(crate) async fn forward(
     let (head, body) =
         response.map_err(|_elapsed| Status::unavailable("the voter does not answer"))??.into_parts();
     let body = read_body(body, BODY_BYTES_MAX).await?;
-    if let Ok(NewSession { token }) = serde_json::from_slice(&body) {
+    if let Ok(NewSession { token }) = serde_json::from_slice(&body)
+        && !token.expose().is_empty()
+    {
         let deadline = Instant::now() + PROPAGATION_TIMEOUT;
         while app.sessions.authenticator.user(token.expose()).is_none() && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;

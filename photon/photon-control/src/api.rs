@@ -1,10 +1,13 @@
 //! The control API for projects, users, tokens, domains and nodes: authorization and helpers of its handlers.
 
 mod backups;
+mod credentials;
 mod diagnosis;
 mod domains;
+mod identities;
 mod load;
 mod logins;
+mod members;
 mod node_operations;
 mod nodes;
 mod notifications;
@@ -12,6 +15,7 @@ mod operations;
 mod problems;
 mod projects;
 mod roles;
+mod second_factors;
 mod secrets;
 mod sessions;
 mod single_sign_on;
@@ -24,11 +28,14 @@ use photon_console::Console;
 use photon_join_proto::{
     FILE_DESCRIPTOR_SET,
     cloud::{
-        backup_upkeep_server::BackupUpkeepServer, backups_server::BackupsServer,
-        domains_server::DomainsServer, join_tokens_server::JoinTokensServer,
-        node_operations_server::NodeOperationsServer, nodes_server::NodesServer,
-        notifications_server::NotificationsServer, problems_server::ProblemsServer,
-        project_deletions_server::ProjectDeletionsServer, projects_server::ProjectsServer,
+        backup_target_requests_server::BackupTargetRequestsServer,
+        backup_targets_server::BackupTargetsServer, backup_upkeep_server::BackupUpkeepServer,
+        backups_server::BackupsServer, credentials_server::CredentialsServer, domains_server::DomainsServer,
+        identities_server::IdentitiesServer, join_tokens_server::JoinTokensServer,
+        members_server::MembersServer, node_operations_server::NodeOperationsServer,
+        nodes_server::NodesServer, notifications_server::NotificationsServer,
+        problems_server::ProblemsServer, project_deletions_server::ProjectDeletionsServer,
+        projects_server::ProjectsServer, second_factors_server::SecondFactorsServer,
         secrets_server::SecretsServer, single_sign_on_server::SingleSignOnServer,
         token_lifetimes_server::TokenLifetimesServer, tokens_server::TokensServer,
         user_sessions_server::UserSessionsServer, users_server::UsersServer,
@@ -36,8 +43,12 @@ use photon_join_proto::{
 };
 use photon_projects::{EditError, Editor, Projects};
 use photon_runtime::{
-    Action, Authenticator, Context, GrpcServer, Resource, Token, audit::AuditLog, authorize, errors::chain,
+    Action, Authenticator, Context, GrpcServer, Resource,
+    audit::AuditLog,
+    authorize,
+    errors::chain,
     principal,
+    token::{bearer_token, credential_sha256},
 };
 use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
 use tonic::{Code, Request, Response, Status};
@@ -51,6 +62,9 @@ use crate::{
 
 /// Calls that may outlast the server's request timeout.
 const LONG_CALLS: &[&str] = &[
+    "/photon.cloud.v1.BackupTargets/AddBackupTarget",
+    "/photon.cloud.v1.Credentials/HandOverCredentials",
+    "/photon.cloud.v1.Credentials/ListCredentials",
     "/photon.cloud.v1.NodeOperations/DrainNode",
     "/photon.cloud.v1.NodeOperations/PromoteNode",
     "/photon.cloud.v1.NodeOperations/RemoveNode",
@@ -132,6 +146,14 @@ impl Api {
             .service(NodeOperationsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(ProjectDeletionsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(SecretsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(BackupTargetsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .internal(
+                BackupTargetRequestsServer::new(self.clone()).max_decoding_message_size(request_bytes_max),
+            )
+            .service(CredentialsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(IdentitiesServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(MembersServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(SecondFactorsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(self.logins())
             .service(NodesServer::new(self).max_decoding_message_size(request_bytes_max))
     }
@@ -193,18 +215,6 @@ impl Api {
 
 fn not_a_voter() -> Status {
     Status::failed_precondition("this node is not a voter; ask one that is")
-}
-
-fn bearer_token<T>(request: &Request<T>) -> Option<&str> {
-    let header = request.metadata().get("authorization")?.to_str().ok()?;
-    let (_scheme, token) = header.split_once(' ')?;
-    Some(token.trim())
-}
-
-/// Returns the hash under which the caller's token or session is stored.
-fn credential_sha256<T>(request: &Request<T>) -> Option<String> {
-    let (secret, _scope) = photon_runtime::token::split_scope(bearer_token(request)?);
-    Some(secret.parse::<Token>().ok()?.sha256_hex())
 }
 
 fn require_field(field: &str, value: &str) -> Result<(), Status> {

@@ -18,6 +18,11 @@ pub mod cloud {
 #[allow(missing_docs, clippy::all, reason = "generated; documented in the protobuf files")]
 pub mod login {
     tonic::include_proto!("photon.login.v1");
+
+    /// Starts the message of a login that must be repeated with a one-time code.
+    pub const CODE_REQUIRED: &str = "code required";
+    /// Starts the message of a login that must first set up a second factor.
+    pub const SETUP_REQUIRED: &str = "setup required";
 }
 
 /// The encoded `FileDescriptorSet` of the API, for gRPC reflection and for tests that list every RPC.

@@ -33,6 +33,12 @@ fn find(snapshot: &Snapshot, sha256_hex: &str) -> Result<Option<(User, Roles)>, 
     if user.is_disabled || !is_valid {
         return Ok(None);
     }
+    let roles = effective_roles(snapshot, &user)?;
+    Ok(Some((user, roles)))
+}
+
+/// Returns the roles that a user has directly or through groups, in projects that exist.
+pub(super) fn effective_roles(snapshot: &Snapshot, user: &User) -> Result<Roles, StoreError> {
     let mut roles = user.roles.clone();
     for name in &user.groups {
         if let Some(group) = snapshot.entity::<Group>(&users::group_key(name))? {
@@ -40,7 +46,7 @@ fn find(snapshot: &Snapshot, sha256_hex: &str) -> Result<Option<(User, Roles)>, 
         }
     }
     roles.projects.retain(|id, _| id == DEFAULT_PROJECT || snapshot.get(&records::project(id)).is_some());
-    Ok(Some((user, roles)))
+    Ok(roles)
 }
 
 /// Returns the principal of a session in the project that `scope` names. Without a scope, a member of

@@ -3,7 +3,7 @@
 use super::{Change, Editor, PROJECTS, TOKENS, retry_on_conflict};
 use crate::{
     EditError, Project,
-    records::{self, CountRecord, StoredToken, TokenRecord},
+    records::{self, CountRecord, StoredToken},
 };
 
 /// Deleting a token takes two writes, and the database accepts 1,024 writes per commit.
@@ -44,7 +44,7 @@ impl Editor {
         change.replace(TOKENS.count_key.to_owned(), count_version, &CountRecord { count: remaining })?;
         for (key, token) in tokens {
             change.delete_unchecked(key);
-            change.delete_unchecked(records::token_name(&token.name));
+            change.delete_unchecked(token.name_key());
         }
         if is_last {
             self.decrement_count(&PROJECTS, &mut change).await?;
@@ -57,12 +57,12 @@ impl Editor {
     }
 
     /// Returns a project's token records with their keys.
-    async fn project_tokens(&self, id: &str) -> Result<Vec<(String, TokenRecord)>, EditError> {
+    async fn project_tokens(&self, id: &str) -> Result<Vec<(String, StoredToken)>, EditError> {
         let mut tokens = Vec::new();
         for record in self.scan_all(records::TOKENS).await? {
-            let token = StoredToken::decode(&record)?.token;
-            if token.grant.project() == Some(id) {
-                tokens.push((record.key, token));
+            let stored = StoredToken::decode(&record)?;
+            if stored.token.grant.project() == Some(id) {
+                tokens.push((record.key, stored));
             }
         }
         Ok(tokens)

@@ -3,10 +3,12 @@
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use metadata_store::{StoreError, Version};
+use photon_runtime::UserRef;
 
 use super::{ATTEMPTS_MAX, Change, Editor, unix_ms};
 use crate::{
-    EditError, JoinError, JoinTokenSpec, JoiningNode, Machine, MachineKeys, name,
+    EditError, Grant, JoinError, JoinTokenSpec, JoiningNode, Machine, MachineKeys, name,
+    ownership::Ownership,
     records::{self, CountRecord, JoinTokenRecord, NodeRecord},
 };
 
@@ -52,10 +54,26 @@ impl Editor {
 
     /// Creates a join token from the SHA-256 of its secret, and prunes tokens that expired over a day ago.
     pub async fn create_join_token(&self, secret_sha256: &str, spec: JoinTokenSpec) -> Result<(), EditError> {
+        self.create_join_token_as(None, secret_sha256, spec).await
+    }
+
+    /// Like [`Self::create_join_token`]. The token works only while `creator` is an operator.
+    pub async fn create_join_token_as(
+        &self,
+        creator: Option<UserRef>,
+        secret_sha256: &str,
+        spec: JoinTokenSpec,
+    ) -> Result<(), EditError> {
+        let owner = creator.map(|user| Ownership::new(user, Grant::Admin));
         let now_ms = unix_ms();
         let expires_unix_ms = now_ms.saturating_add(millis(spec.lifetime));
-        let record =
-            JoinTokenRecord { created_unix_ms: now_ms, uses: spec.uses, expires_unix_ms, voter: spec.voter };
+        let record = JoinTokenRecord {
+            created_unix_ms: now_ms,
+            uses: spec.uses,
+            expires_unix_ms,
+            voter: spec.voter,
+            owner,
+        };
         let mut change = Change::default();
         change.create(records::join_token(secret_sha256), &record)?;
         let mut expired_keys = Vec::new();
@@ -88,6 +106,16 @@ impl Editor {
             }
         }
         Ok(valid)
+    }
+
+    /// Returns the owners of those of [`Self::join_tokens`] that have one.
+    pub async fn join_token_owners(&self) -> Result<BTreeMap<String, Ownership>, EditError> {
+        let mut owners = BTreeMap::new();
+        for sha256 in self.join_tokens().await?.into_keys() {
+            let entry = self.read::<JoinTokenRecord>(&records::join_token(&sha256)).await?;
+            owners.extend(entry.and_then(|(_, token)| token.owner).map(|owner| (sha256, owner)));
+        }
+        Ok(owners)
     }
 
     /// Revokes a join token.
@@ -135,6 +163,11 @@ impl Editor {
         let key = records::join_token(secret_sha256);
         let entry = self.read::<JoinTokenRecord>(&key).await?;
         let (version, token) = entry.ok_or(JoinError::Unknown)?;
+        if let Some(owner) = &token.owner
+            && !self.owner_state(owner).await?.is_valid()
+        {
+            return Err(JoinError::Unknown);
+        }
         let mut nodes = self.node_records().await?;
         let is_same = |(_, existing): &(u64, NodeRecord)| is_repeated_join(existing, secret_sha256, new_node);
         let admitted_node = match nodes.iter().position(is_same) {

@@ -166,7 +166,9 @@ async fn project_deletion_spans_several_commits() {
             let name = format!("{batch}-{number}");
             let token = TokenRecord { name: name.clone(), grant: grant.clone(), created_unix_ms: 0 };
             change.create(records::token(&name), &token).unwrap();
-            change.create(records::token_name(&name), &TokenNameRecord { sha256: name }).unwrap();
+            change
+                .create(records::token_name(&name), &TokenNameRecord { sha256: name, user_id: None })
+                .unwrap();
         }
         editor.0.commit(change.into()).await.unwrap();
     }

@@ -10,14 +10,10 @@ use super::{ATTEMPTS_MAX, Change, CountedKind, Editor, missing};
 use crate::{
     EditError, name,
     records::{self, TokenNameRecord},
-    users::{self, OidcIdentity, Session, User, UserIdRecord, UserRole},
+    users::{self, Session, User, UserIdRecord, UserRole},
 };
 
-const USERS: CountedKind = CountedKind { label: "user", count_key: users::COUNT, limit: 10_000 };
-/// Every call reads the records of its user's groups.
-const GROUPS_PER_USER_MAX: usize = 100;
-/// Digits of the identity's hash that distinguish an OIDC user whose name is taken.
-const SUFFIX_CHARS: usize = 8;
+pub(super) const USERS: CountedKind = CountedKind { label: "user", count_key: users::COUNT, limit: 10_000 };
 
 impl Editor {
     /// Lists all users, sorted by name.
@@ -102,51 +98,21 @@ impl Editor {
     }
 
     /// Starts a session after a password was verified. `verified` must have been read before the password's
-    /// hash. Returns false if the user is disabled or the password has changed since.
+    /// hash. Returns false if the user is disabled or logs in through the provider, or if the password has
+    /// changed since.
     pub async fn start_password_session(
         &self,
         verified: &User,
         session: &Session,
     ) -> Result<bool, EditError> {
         let updated = self.update_user(&verified.id, |user| {
-            if !user.is_disabled && user.password_version == verified.password_version {
+            if !user.is_disabled && user.oidc.is_none() && user.password_version == verified.password_version
+            {
                 user.add_session(session.clone());
             }
             Ok(())
         });
         Ok(updated.await?.sessions.contains(session))
-    }
-
-    /// Records what the provider has said about a user, and starts a session unless the user is disabled or
-    /// has no role. Returns the user, or `None` for a person without a role who has no record.
-    ///
-    /// A new user never takes over an existing one: if `name` is in use or `is_name_reserved`, it gets a
-    /// suffix.
-    pub async fn start_oidc_session(
-        &self,
-        identity: &OidcIdentity,
-        name: &str,
-        is_name_reserved: bool,
-        claimed_groups: &[String],
-        session: &Session,
-    ) -> Result<Option<User>, EditError> {
-        let groups = self.groups().await?.into_iter().map(|group| group.name);
-        let groups: Vec<_> =
-            groups.filter(|group| claimed_groups.contains(group)).take(GROUPS_PER_USER_MAX).collect();
-        let id = match self.find_subject(identity).await? {
-            Some(id) => id,
-            None if groups.is_empty() => return Ok(None),
-            None => self.create_oidc_user(identity, name, is_name_reserved).await?,
-        };
-        let updated = self.update_user(&id, |user| {
-            user.groups.clone_from(&groups);
-            let has_role = !groups.is_empty() || !user.roles.is_empty();
-            if has_role && !user.is_disabled {
-                user.add_session(session.clone());
-            }
-            Ok(())
-        });
-        updated.await.map(Some)
     }
 
     /// Removes a project from the roles of all users and groups.
@@ -164,34 +130,7 @@ impl Editor {
         self.revoke_project_group_roles(project).await
     }
 
-    async fn find_subject(&self, identity: &OidcIdentity) -> Result<Option<String>, EditError> {
-        let entry = self.read::<UserIdRecord>(&users::subject_key(identity)).await?;
-        Ok(entry.map(|(_, record)| record.user))
-    }
-
-    /// Returns the ID of the new user, or of the one that a concurrent login has created.
-    async fn create_oidc_user(
-        &self,
-        identity: &OidcIdentity,
-        name: &str,
-        is_name_reserved: bool,
-    ) -> Result<String, EditError> {
-        let plain_name = users::normalize_name(name).ok().filter(|_| !is_name_reserved);
-        let suffixed_name = with_suffix(name, identity);
-        for name in plain_name.into_iter().chain([suffixed_name.clone()]) {
-            match self.insert_user(User { name, oidc: Some(identity.clone()), ..User::default() }).await {
-                Ok(user) => return Ok(user.id),
-                Err(EditError::Taken { .. }) => {}
-                Err(error) => return Err(error),
-            }
-            if let Some(id) = self.find_subject(identity).await? {
-                return Ok(id);
-            }
-        }
-        Err(EditError::Taken { what: USERS.label, name: suffixed_name })
-    }
-
-    async fn insert_user(&self, user: User) -> Result<User, EditError> {
+    pub(super) async fn insert_user(&self, user: User) -> Result<User, EditError> {
         let user = User { id: Uuid::now_v7().simple().to_string(), created_unix_ms: unix_ms(), ..user };
         let taken = |what| EditError::Taken { what, name: user.name.clone() };
         let mut attempts = Attempts::default();
@@ -216,7 +155,7 @@ impl Editor {
         }
     }
 
-    async fn read_user(&self, id_or_name: &str) -> Result<(Version, User), EditError> {
+    pub(super) async fn read_user(&self, id_or_name: &str) -> Result<(Version, User), EditError> {
         let id = if name::is_id(id_or_name) {
             id_or_name.to_ascii_lowercase()
         } else {
@@ -228,7 +167,7 @@ impl Editor {
     }
 
     /// Applies `edit` to the current record, again after each conflict.
-    async fn update_user(
+    pub(super) async fn update_user(
         &self,
         id_or_name: &str,
         edit: impl Fn(&mut User) -> Result<(), EditError>,
@@ -245,7 +184,7 @@ impl Editor {
     }
 }
 
-fn replacement(version: Version, old: &User, new: &User) -> Result<Change, StoreError> {
+pub(super) fn replacement(version: Version, old: &User, new: &User) -> Result<Change, StoreError> {
     let old_keys = old.index_keys();
     let new_keys = new.index_keys();
     let mut change = Change::default();
@@ -257,15 +196,6 @@ fn replacement(version: Version, old: &User, new: &User) -> Result<Change, Store
         change.put_unchecked(key.clone(), &UserIdRecord { user: new.id.clone() })?;
     }
     Ok(change)
-}
-
-/// Returns a valid name that resembles `name` and is specific to the identity.
-fn with_suffix(name: &str, identity: &OidcIdentity) -> String {
-    let name = photon_runtime::hide(name);
-    let stem = name.chars().filter(|character| users::is_name_char(*character));
-    let stem: String = stem.take(users::NAME_BYTES_MAX - SUFFIX_CHARS - 1).collect();
-    let stem = if stem.is_empty() { "user" } else { &stem };
-    format!("{}-{}", stem.to_ascii_lowercase(), &identity.digest()[..SUFFIX_CHARS])
 }
 
 /// Counts the commits of one transaction. Unlike `retry_on_conflict`, it keeps the caller's future `Send`.

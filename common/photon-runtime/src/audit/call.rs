@@ -9,6 +9,7 @@ use tonic::Code;
 use super::{Entry, Outcome, policy::Policy, spool::Spool};
 use crate::{
     grpc::code_name,
+    output::is_unprintable,
     principal::{Principal, UserRef},
 };
 
@@ -31,6 +32,8 @@ pub struct Call(Option<Arc<Mutex<State>>>);
 struct State {
     spool: Spool,
     entry: Entry,
+    /// The public fields of the request.
+    fields: Vec<(String, String)>,
     resources: Vec<(String, String)>,
     policy: Policy,
     is_member: bool,
@@ -49,6 +52,7 @@ impl Call {
         Self(Some(Arc::new(Mutex::new(State {
             spool,
             entry,
+            fields: Vec::new(),
             resources: Vec::new(),
             policy: Policy::Always,
             is_member: false,
@@ -127,6 +131,7 @@ impl Call {
     pub fn set_action(&self, action: &str) {
         self.update(|state| {
             action.clone_into(&mut state.entry.action);
+            state.fields.clear();
             state.resources.clear();
         });
     }
@@ -135,11 +140,15 @@ impl Call {
     pub fn add_resource(&self, kind: &str, name: &str) {
         self.update(|state| {
             let name = &name[..name.floor_char_boundary(VALUE_BYTES_MAX)];
-            let is_known = state.resources.iter().any(|resource| resource.0 == kind && resource.1 == name);
+            let is_known = state.pairs().any(|resource| resource.0 == kind && resource.1 == name);
             if !name.is_empty() && !is_known && state.resources.len() < RESOURCES_MAX {
                 state.resources.push((kind.to_owned(), name.to_owned()));
             }
         });
+    }
+
+    pub(crate) fn set_fields(&self, fields: Vec<(String, String)>) {
+        self.update(|state| state.fields = fields);
     }
 
     /// Overrides whether the call is a change. Reads are not recorded.
@@ -207,8 +216,12 @@ impl State {
         is_admitted.then(|| self.snapshot())
     }
 
+    fn pairs(&self) -> impl Iterator<Item = &(String, String)> {
+        self.fields.iter().chain(&self.resources)
+    }
+
     fn snapshot(&self) -> Entry {
-        let pairs: Vec<_> = self.resources.iter().map(|(kind, name)| format_resource(kind, name)).collect();
+        let pairs: Vec<_> = self.pairs().map(|(kind, name)| format_resource(kind, name)).collect();
         Entry { resource: pairs.join(" "), ..self.entry.clone() }
     }
 }
@@ -222,8 +235,11 @@ impl Drop for State {
 }
 
 /// Quotes a name that could be mistaken for several pairs.
-fn format_resource(kind: &str, name: &str) -> String {
-    if name.contains(|character: char| character.is_whitespace() || "=\"".contains(character)) {
+pub(super) fn format_resource(kind: &str, name: &str) -> String {
+    let name = name.replace(is_unprintable, "\u{fffd}");
+    if name.is_empty()
+        || name.contains(|character: char| character.is_whitespace() || "=\"".contains(character))
+    {
         format!("{kind}=\"{}\"", name.replace('\\', "\\\\").replace('"', "\\\""))
     } else {
         format!("{kind}={name}")

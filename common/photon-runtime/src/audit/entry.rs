@@ -6,9 +6,9 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tonic::Code;
 
-use crate::secret::hide;
+use crate::{output::is_unprintable, secret::hide};
 
-const RESOURCE_BYTES_MAX: usize = 600;
+const RESOURCE_BYTES_MAX: usize = 2_048;
 const TEXT_BYTES_MAX: usize = 128;
 /// The shortest run of mixed letters and digits that is taken for a secret. S3 secret keys have 40.
 const SECRET_CHARS_MIN: usize = 32;
@@ -39,7 +39,7 @@ pub struct Entry {
     pub action: String,
     /// The ID of the affected project, if any.
     pub project: String,
-    /// The affected resources, as `kind=name` pairs separated by spaces.
+    /// The request's public fields and the affected resources, as `name=value` pairs separated by spaces.
     pub resource: String,
     /// The result of the call.
     pub outcome: Outcome,
@@ -134,11 +134,6 @@ impl Entry {
         *resource = hide_random_words(&hide(resource));
         make_printable(resource, RESOURCE_BYTES_MAX);
     }
-}
-
-/// Whether a character controls a terminal or reorders the text around it.
-fn is_unprintable(character: char) -> bool {
-    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 fn make_printable(text: &mut String, bytes_max: usize) {

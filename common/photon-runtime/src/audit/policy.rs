@@ -50,8 +50,9 @@ const READS: [(&str, &[&str]); 14] = [
 
 /// Methods that a restore, a migration or another service calls for each object or batch, after a call that is
 /// recorded; and `Alarm` and `CreateSession`, whose handlers tell changes from reads.
-const DENIALS_ONLY: [(&str, &[&str]); 6] = [
+const DENIALS_ONLY: [(&str, &[&str]); 7] = [
     ("etcdserverpb.Maintenance", &["Alarm"]),
+    ("photon.cloud.v1.BackupTargetRequests", &["FinishTargetRequest", "TakeTargetRequest"]),
     ("photon.flaredb.v1.Moves", &["Import"]),
     ("photon.lightningstor.v1.Recovery", &["PreserveVersion", "RestoreVersion", "WriteData"]),
     ("photon.lightningstor.v1.Sessions", &["CreateSession"]),

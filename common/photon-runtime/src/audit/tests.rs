@@ -6,16 +6,13 @@ use proptest::prelude::*;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use prost_reflect::DescriptorPool;
 use prost_types::{
-    DescriptorProto, FieldDescriptorProto, FileDescriptorProto,
+    DescriptorProto, FieldDescriptorProto, FileDescriptorProto, MethodDescriptorProto,
+    ServiceDescriptorProto,
     field_descriptor_proto::{Label, Type},
 };
 use tonic::Code;
 
-use super::{
-    fields::{Scanner, Selection},
-    policy::Policy,
-    *,
-};
+use super::{fields::Scanner, policy::Policy, *};
 use crate::{MemberRole, Token};
 
 fn open(dir: &Path, health: &Health) -> AuditLog {
@@ -134,27 +131,78 @@ fn new_rpcs_are_audited_unless_named_as_reads() {
     assert_eq!(Policy::for_rpc("etcdserverpb.KV", "Put"), Policy::Never);
 }
 
-/// Selects from `{ instance = 1; secret_key = 2; spec = 3 { name = 1; private_key = 2 } }`.
-fn selection() -> Arc<Selection> {
-    let field = |name: &str, number, type_name: Option<&str>| FieldDescriptorProto {
+/// Describes the RPC `Change` of `{ instance = 1; secret_key = 2; spec = 3 { name = 1; novel = 2 };
+/// repeated Spec rules = 4; repeated uint32 ports = 5 }`.
+fn descriptors() -> DescriptorPool {
+    let field = |name: &str, number, kind: Type| FieldDescriptorProto {
         name: Some(name.to_owned()),
         number: Some(number),
-        label: Some(Label::Optional.into()),
-        r#type: Some(if type_name.is_some() { Type::Message } else { Type::String }.into()),
-        type_name: type_name.map(str::to_owned),
+        label: Some(if number > 3 { Label::Repeated } else { Label::Optional }.into()),
+        r#type: Some(kind.into()),
+        type_name: (kind == Type::Message).then(|| ".Spec".to_owned()),
         ..Default::default()
     };
     let message =
         |name: &str, field| DescriptorProto { name: Some(name.to_owned()), field, ..Default::default() };
-    let request =
-        vec![field("instance", 1, None), field("secret_key", 2, None), field("spec", 3, Some(".Spec"))];
-    let spec = vec![field("name", 1, None), field("private_key", 2, None)];
-    let message_type = vec![message("Request", request), message("Spec", spec)];
+    let request = vec![
+        field("instance", 1, Type::String),
+        field("secret_key", 2, Type::String),
+        field("spec", 3, Type::Message),
+        field("rules", 4, Type::Message),
+        field("ports", 5, Type::Uint32),
+    ];
+    let spec = vec![field("name", 1, Type::String), field("novel", 2, Type::String)];
+    let method = vec![MethodDescriptorProto {
+        name: Some("Change".to_owned()),
+        input_type: Some(".Request".to_owned()),
+        output_type: Some(".Spec".to_owned()),
+        ..Default::default()
+    }];
+    let file = FileDescriptorProto {
+        name: Some("test.proto".to_owned()),
+        message_type: vec![message("Request", request), message("Spec", spec)],
+        service: vec![ServiceDescriptorProto { name: Some("Things".to_owned()), method, options: None }],
+        ..Default::default()
+    };
     let mut pool = DescriptorPool::new();
-    let file =
-        FileDescriptorProto { name: Some("test.proto".to_owned()), message_type, ..Default::default() };
     pool.add_file_descriptor_proto(file).unwrap();
-    Arc::new(Selection::for_request(&pool.get_message_by_name("Request").unwrap()))
+    pool
+}
+
+fn scanner() -> Scanner {
+    Scanner::for_request(descriptors().get_message_by_name("Request").unwrap())
+}
+
+fn pairs(scanner: &Scanner) -> String {
+    let pairs: Vec<_> = scanner.values().iter().map(|(label, value)| format!("{label}={value}")).collect();
+    pairs.join(" ")
+}
+
+#[test]
+fn unlisted_text_field_is_reported() {
+    let fields = unclassified_fields(&descriptors().encode_to_vec()).unwrap();
+    assert_eq!(Vec::from_iter(fields), ["Spec.novel"]);
+}
+
+#[test]
+fn lists_are_recorded_and_urls_are_not() {
+    let rule = |name: &[u8]| delimited(4, &delimited(1, name));
+    let fields = [rule(b"a"), rule(b"https://ada:hunter2@example.org"), delimited(5, &[22, 0xbb, 3])];
+    let mut scanner = scanner();
+
+    assert!(scanner.push(&framed(&fields.concat())));
+
+    assert_eq!(pairs(&scanner), "rules.name=a rules.name=(secret) ports=22,443");
+}
+
+#[test]
+fn long_list_is_counted_and_displaces_no_other_field() {
+    let rules = delimited(4, &delimited(1, b"abc")).repeat(1_000);
+    let mut scanner = scanner();
+
+    assert!(scanner.push(&framed(&[rules, delimited(1, b"web")].concat())));
+
+    assert_eq!(pairs(&scanner), format!("instance=web {}omitted=901", "rules.name=abc ".repeat(99)));
 }
 
 fn delimited(number: u32, bytes: &[u8]) -> Vec<u8> {
@@ -170,9 +218,9 @@ fn framed(message: &[u8]) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn scanner_reads_last_allowlisted_values(
-        instance in "\\PC{0,40}",
-        name in "\\PC{0,40}",
+    fn scanner_reads_last_public_values(
+        instance in "[^:]{0,40}",
+        name in "[^:]{0,40}",
         padding in prop::collection::vec(any::<u8>(), 0..2_000),
         chunk_bytes in 1..300_usize,
     ) {
@@ -182,13 +230,13 @@ proptest! {
         let fields =
             [delimited(1, b"decoy"), delimited(2, &padding), delimited(3, &spec), delimited(1, instance.as_bytes()), group];
         let stream = [framed(&fields.concat()), framed(&delimited(1, b"second"))].concat();
-        let mut scanner = Scanner::new(selection());
+        let mut scanner = scanner();
         prop_assert!(stream.chunks(chunk_bytes).any(|chunk| scanner.push(chunk)));
-        prop_assert_eq!(scanner.values().collect::<Vec<_>>(), [("name", &*name), ("instance", &*instance)]);
+        prop_assert_eq!(pairs(&scanner), format!("secret_key=(secret) novel=(secret) name={name} instance={instance}"));
     }
 
     #[test]
     fn scanner_ends_with_any_message(message in prop::collection::vec(prop_oneof![0..32_u8, any::<u8>()], 0..64)) {
-        prop_assert!(Scanner::new(selection()).push(&framed(&message)));
+        prop_assert!(scanner().push(&framed(&message)));
     }
 }

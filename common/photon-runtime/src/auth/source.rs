@@ -26,6 +26,11 @@ pub trait TokenSource: fmt::Debug + Send + Sync {
     fn user(&self, _sha256_hex: &str) -> Option<UserRef> {
         None
     }
+
+    /// Returns a project's name, for messages. It must use in-memory data.
+    fn project_name(&self, _id: &str) -> Option<String> {
+        None
+    }
 }
 
 /// The tokens are not loaded yet: the process has just started, or the database has been unavailable since

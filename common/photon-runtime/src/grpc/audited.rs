@@ -19,12 +19,8 @@ use tonic::{Code, Status, body::Body};
 
 use super::{protocol::Protocol, router::Rpc, service::Handler};
 use crate::{
-    audit::{
-        self, AuditLog, CONTROL_SERVICE, Call, FORWARDED_FOR,
-        fields::{Scanner, Selection},
-        policy::Policy,
-    },
-    auth::{Authenticator, Peer},
+    audit::{self, AuditLog, CONTROL_SERVICE, Call, FORWARDED_FOR, fields::Scanner, policy::Policy},
+    auth::{Authenticator, Peer, bearer},
     open_port::Origin,
     principal::Principal,
 };
@@ -89,8 +85,8 @@ pub(super) fn identify(
     authenticator: &Authenticator,
 ) {
     if call.is_active() {
-        let credential = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
-        let user = credential.and_then(|(_scheme, token)| authenticator.user(token.trim()));
+        let credential = headers.get(AUTHORIZATION).and_then(|value| bearer(value.as_bytes()));
+        let user = credential.and_then(|token| authenticator.user(token));
         call.set_caller(principal, user.as_ref());
     }
 }
@@ -109,8 +105,7 @@ pub(super) fn finish<B>(call: &Call, protocol: Protocol, response: &Response<B>)
 /// Records the resources and the status of one RPC.
 pub(super) struct AuditedHandler {
     inner: Arc<dyn Handler>,
-    request_fields: Arc<Selection>,
-    response_fields: Arc<Selection>,
+    method: MethodDescriptor,
     /// Whether the outcome is known only at the end of the response. A session that streams in both directions
     /// counts as successful once it is open.
     has_late_outcome: bool,
@@ -120,8 +115,7 @@ impl AuditedHandler {
     pub(super) fn new(inner: Arc<dyn Handler>, method: &MethodDescriptor) -> Self {
         Self {
             inner,
-            request_fields: Arc::new(Selection::for_request(&method.input())),
-            response_fields: Arc::new(Selection::for_response(&method.output())),
+            method: method.clone(),
             has_late_outcome: method.is_server_streaming() && !method.is_client_streaming(),
         }
     }
@@ -133,9 +127,9 @@ impl Handler for AuditedHandler {
         if !call.is_active() {
             return self.inner.call(request);
         }
-        let scanner = Some((Scanner::new(Arc::clone(&self.request_fields)), call.clone()));
+        let scanner = Some((Scanner::for_request(self.method.input()), call.clone()));
         let response = self.inner.call(request.map(|inner| Body::new(RequestBody { inner, scanner })));
-        let scanner = Some(Scanner::new(Arc::clone(&self.response_fields)));
+        let scanner = Some(Scanner::for_response(self.method.output()));
         let has_late_outcome = self.has_late_outcome;
         async move {
             let response = response.await;
@@ -172,7 +166,7 @@ impl HttpBody for RequestBody {
         if let Some(data) = frame.as_ref().and_then(Frame::data_ref)
             && let Some((scanner, call)) = self.scanner.take_if(|(scanner, _)| scanner.push(data))
         {
-            scanner.values().for_each(|(kind, name)| call.add_resource(kind, name));
+            call.set_fields(scanner.values());
             call.announce();
         }
         Poll::Ready(frame.map(Ok))
@@ -201,8 +195,8 @@ impl ResponseBody {
     fn observe(&mut self, frame: &Frame<Bytes>) -> Option<Code> {
         let Some(data) = frame.data_ref() else { return frame.trailers_ref().and_then(status_code) };
         let scanner = self.scanner.take_if(|scanner| scanner.push(data))?;
-        for (kind, value) in scanner.values().filter(|(_, value)| !value.is_empty()) {
-            match kind {
+        for (kind, value) in scanner.values().iter().filter(|(_, value)| !value.is_empty()) {
+            match kind.as_str() {
                 "project_id" => self.call.set_project(value),
                 _ => self.call.add_resource(kind, value),
             }

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     audit::{AuditLog, Call, FromControlService},
-    auth::{Authenticator, Peer},
+    auth::{Authenticator, MemberCall, Peer},
     open_port::CommonName,
     principal::Principal,
 };
@@ -125,6 +125,8 @@ impl Dispatcher {
         let revocation = authenticator
             .and_then(|authenticator| authenticator.revocation(request.headers(), rpc.server_streaming));
         let charge = project.map(|project| Charge::new(&self.concurrency.request_memory, project));
+        let member_call =
+            project.and_then(|project| MemberCall::new(self.authenticator.as_ref()?, project, request.uri()));
         let request = request.map(|body| match &charge {
             Some(charge) => charge.meter(Body::new(body), rpc.protocol == Protocol::Grpc),
             None => Body::new(body),
@@ -132,6 +134,10 @@ impl Dispatcher {
         let response_future = match call.is_active() {
             true => Box::pin(call.scope(async move { rpc.call(request).await })),
             false => rpc.call(request),
+        };
+        let response_future = match member_call {
+            Some(member_call) => Box::pin(member_call.scope(response_future)),
+            None => response_future,
         };
         let response = match deadline {
             Some(deadline) => {

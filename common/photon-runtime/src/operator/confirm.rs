@@ -3,6 +3,7 @@
 use std::io::{BufRead as _, IsTerminal as _, Write as _, stderr, stdin};
 
 use super::Misuse;
+use crate::output::printable_lines;
 
 /// The behaviour of [`confirm`] when there is no terminal to prompt on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +34,7 @@ pub fn confirm(action: &str, yes: bool, non_interactive: NonInteractive) -> Resu
 
 /// Prompts the user, and returns whether the reply starts with "y".
 fn prompt(action: &str) -> bool {
+    let action = printable_lines(action);
     let mut answer = String::new();
     // An I/O error counts as "no".
     let write_result = write!(stderr().lock(), "{action} Continue? [y/N] ").and_then(|()| stderr().flush());

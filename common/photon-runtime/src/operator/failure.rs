@@ -93,7 +93,7 @@ fn describe(error: &(dyn Error + 'static), hint: Option<&str>) -> String {
     if let Some(hint) = hint {
         let _infallible = writeln!(text, "  next: {hint}");
     }
-    hide(&text).into_owned()
+    crate::output::printable_lines(&hide(&text)).into_owned()
 }
 
 fn source<'a>(error: &&'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'static)> {

@@ -90,6 +90,10 @@ impl RecordSets for RecordSetsApi {
         &self,
         request: Request<v1::ChangeRecordSetsRequest>,
     ) -> Result<Response<v1::ChangeRecordSetsResponse>, Status> {
+        let call = photon_runtime::audit::current();
+        for change in &request.get_ref().changes {
+            call.add_resource("change", change_kind(change));
+        }
         let (api, author) = self.0.writer(&request, &request.get_ref().comment)?;
         if request.get_ref().force {
             authorize_operator(&request, "", "force a change")?;
@@ -118,6 +122,15 @@ impl RecordSets for RecordSetsApi {
             record_sets: outcome.record_sets.into_iter().map(set).collect(),
             notes,
         }))
+    }
+}
+
+/// Names a change for the audit log.
+fn change_kind(change: &v1::RecordSetChange) -> &'static str {
+    match change.precondition() {
+        _ if change.data.is_empty() => "delete",
+        v1::record_set_change::Precondition::Absent => "create",
+        _ => "update",
     }
 }
 

@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use flashdns_proto::v1::{self, zone_settings_server::ZoneSettings};
 use metadata_store::Version;
+use photon_projects::{Grant, ownership::Ownership};
 use tonic::{Request, Response, Status};
 
 use super::{Api, Reply, authorize_operator, dnssec, status, tsig_keys, zone_name};
@@ -11,7 +12,7 @@ use crate::{
     editor::Stored,
     metadata::{
         decode_value,
-        settings::{Secondary, Settings},
+        settings::{Secondary, Settings, TsigKey},
     },
     plan::Author,
     primary::{lag::Lag, notify::Progress},
@@ -90,13 +91,17 @@ impl Api {
 impl ZoneSettings for Api {
     async fn create_tsig_key(&self, request: Request<v1::CreateTsigKeyRequest>) -> Reply<v1::TsigKey> {
         let (api, author) = self.writer(&request, "")?;
+        let creator = api.projects.creator(&request)?;
         let v1::CreateTsigKeyRequest { zone, key } = request.into_inner();
         let (key, secret) = tsig_keys::create(&api.secrets, &zone_name(&zone)?, key.unwrap_or_default())?;
         let add = |settings: &mut Settings| {
             if settings.tsig_key(&key.name).is_some() {
                 return Err(Status::already_exists(format!("TSIG key {} already exists", key.name)));
             }
-            settings.tsig_keys.push(key.clone());
+            let project = settings.owner.as_ref().map(|owner| owner.project.clone());
+            let needs = project.map_or(Grant::Admin, |project| Grant::Editor { project });
+            let ownership = creator.clone().map(|user| Ownership::new(user, needs));
+            settings.tsig_keys.push(TsigKey { ownership, ..key.clone() });
             let pattern_bytes: usize =
                 settings.tsig_keys.iter().flat_map(|key| &key.names).map(String::len).sum();
             if settings.tsig_keys.len() > TSIG_KEYS_MAX || pattern_bytes > PATTERN_BYTES_MAX {
@@ -106,13 +111,10 @@ impl ZoneSettings for Api {
             }
             Ok(())
         };
-        api.change_settings(
-            &zone,
-            Author { comment: format!("TSIG key {} created", key.name), ..author },
-            add,
-        )
-        .await?;
-        Ok(Response::new(v1::TsigKey { secret, ..tsig_keys::describe(key) }))
+        let author = Author { comment: format!("TSIG key {} created", key.name), ..author };
+        let (settings, _) = api.change_settings(&zone, author, add).await?;
+        let key = settings.tsig_key(&key.name).cloned().unwrap_or(key);
+        Ok(Response::new(v1::TsigKey { secret, ..tsig_keys::describe(key, &api.projects) }))
     }
 
     async fn list_tsig_keys(
@@ -122,7 +124,7 @@ impl ZoneSettings for Api {
         let api = self.reader(&request)?;
         let (_, settings) = api.read_settings(&request.get_ref().zone).await?;
         Ok(Response::new(v1::ListTsigKeysResponse {
-            keys: settings.tsig_keys.into_iter().map(tsig_keys::describe).collect(),
+            keys: settings.tsig_keys.into_iter().map(|key| tsig_keys::describe(key, &api.projects)).collect(),
         }))
     }
 

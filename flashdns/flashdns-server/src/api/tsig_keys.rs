@@ -3,6 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use flashdns_core::{Name, present, tsig};
 use flashdns_proto::v1;
+use photon_projects::Projects;
 use tonic::Status;
 
 use super::status::{bad_text, invalid, quoted};
@@ -79,6 +80,7 @@ pub(super) fn create(
         names: key.names.iter().map(|name| parse_pattern(zone, name)).collect::<Result<_, _>>()?,
         types: types.collect::<Result<_, _>>()?,
         sealed_secret: secrets.seal(id, &secret)?,
+        ownership: None,
     };
     Ok((record, STANDARD.encode(secret)))
 }
@@ -93,8 +95,14 @@ fn parse_pattern(zone: &ZoneName, input: &str) -> Result<String, Status> {
 }
 
 /// The key without its secret.
-pub(super) fn describe(key: TsigKey) -> v1::TsigKey {
-    let TsigKey { name, algorithm, transfer, update, names, types, .. } = key;
+pub(super) fn describe(key: TsigKey, projects: &Projects) -> v1::TsigKey {
+    let TsigKey { name, algorithm, transfer, update, names, types, ownership, .. } = key;
+    let owner = ownership.map(|ownership| v1::CredentialOwner {
+        state: projects.owner_state(&ownership).name().to_owned(),
+        user: ownership.user_name,
+        user_id: ownership.user_id,
+        credential_id: ownership.credential_id,
+    });
     let types = types.into_iter().map(present::type_name).collect();
-    v1::TsigKey { name, algorithm, secret: String::new(), transfer, update, names, types }
+    v1::TsigKey { name, algorithm, secret: String::new(), transfer, update, names, types, owner }
 }

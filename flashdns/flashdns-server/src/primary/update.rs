@@ -12,8 +12,9 @@ use flashdns_core::{
 };
 use metadata_store::{StoreError, Version};
 use photon_runtime::errors::chain;
+use tonic::Code;
 
-use super::{PROJECT_UPDATES_MAX, Primary, activity::Outcome, project_permit, replays::UpdateId};
+use super::{PROJECT_UPDATES_MAX, Primary, Suspension, activity::Outcome, project_permit, replays::UpdateId};
 use crate::{
     clock,
     editor::{ATTEMPTS_MAX, EditError, ZoneName, back_off},
@@ -37,6 +38,8 @@ const SERVE_TIMEOUT: Duration = Duration::from_secs(1);
 enum UpdateError {
     #[error("the key does not allow this change")]
     Forbidden,
+    #[error(transparent)]
+    Suspended(Suspension),
     #[error("more than {NAMES_MAX} names or {CHANGES_MAX} changed record sets")]
     TooLarge,
     #[error("too many updates are in progress, or the metadata store is too slow")]
@@ -50,9 +53,20 @@ enum UpdateError {
 }
 
 impl UpdateError {
+    fn audit_code(&self) -> Code {
+        match self {
+            Self::Forbidden | Self::Suspended(Suspension::AccessEnded) => Code::PermissionDenied,
+            // The commit may have been sent.
+            Self::Overloaded => Code::DeadlineExceeded,
+            _ if self.rcode() == Rcode::ServFail => Code::Unavailable,
+            _ => Code::FailedPrecondition,
+        }
+    }
+
     fn rcode(&self) -> Rcode {
         match self {
             Self::Rejected(rcode) => *rcode,
+            Self::Suspended(suspension) => suspension.rcode(),
             Self::Forbidden | Self::TooLarge | Self::Invalid(_) | Self::Edit(EditError::Refused(_)) => {
                 Rcode::Refused
             }
@@ -84,6 +98,7 @@ impl Primary {
             at_unix_ms: clock::unix_ms(),
         };
         let name = zone.name();
+        let call = self.audit_update(zone, key, message, client);
         let commit_result = tokio::time::timeout(TIMEOUT, self.commit(zone, key, message, id, &author)).await;
         let result = commit_result.unwrap_or(Err(UpdateError::Overloaded));
         let rcode = result.as_ref().map_or_else(UpdateError::rcode, |_| Rcode::NoError);
@@ -91,6 +106,7 @@ impl Primary {
         if rcode != Rcode::ServFail {
             self.replays.remember(zone_id, id, rcode);
         }
+        call.finish(result.as_ref().map_or_else(UpdateError::audit_code, |_| Code::Ok)).await;
         match result {
             Ok(version) => {
                 self.activity.updates.count(Outcome::Ok);
@@ -116,6 +132,9 @@ impl Primary {
         id: UpdateId,
         author: &Author,
     ) -> Result<Version, UpdateError> {
+        if let Some(suspension) = self.suspension(key) {
+            return Err(UpdateError::Suspended(suspension));
+        }
         let name = &zone.name();
         let repeat = (id.idempotency_id(), 0);
         let records = message.answers.iter().chain(&message.authority);

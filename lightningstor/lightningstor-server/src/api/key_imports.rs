@@ -11,9 +11,7 @@ use metadata_store::{Compare, MetadataStore as _, Version, Write};
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{
-    Api, commit_status, is_generated_key_id, key_creation, key_scope, store_status, visibility::Caller,
-};
+use super::{Api, commit_status, is_generated_key_id, key_creation, key_scope, store_status};
 use crate::{
     accounting::resource_counts::{Kind, ProjectUsage},
     commits::CommitError,
@@ -94,17 +92,18 @@ impl KeyImports for Api {
         &self,
         request: Request<ImportAccessKeyRequest>,
     ) -> Result<Response<ImportAccessKeyResponse>, Status> {
-        let caller = Caller::admit(&request, Action::Write)?;
+        let creator = self.admit_creator(&request, Action::Write)?;
+        let caller = &creator.caller;
         let request = request.into_inner();
         validate(&request, caller.is_operator()).map_err(Status::invalid_argument)?;
         // The key is always scoped, so that a weak secret from elsewhere gives no access to EC2.
         let scope = key_scope(&request.bucket, &request.prefix, request.lifetime_s)?;
         let scope = KeyScope { is_append_only: request.is_append_only, ..scope };
-        self.check_scope(&caller, &scope).await?;
+        self.check_scope(caller, &scope).await?;
         self.objects.applications_gate.require("importing an access key").await?;
         let ImportAccessKeyRequest { project, id, secret_key, comment, is_read_only, .. } = request;
         let request = CreateAccessKeyRequest { project, comment, is_read_only };
-        let record = self.new_key_record(&caller, request, Some(scope), &id, &secret_key).await?;
+        let record = self.new_key_record(&creator, request, Some(scope), &id, &secret_key).await?;
         self.commit_import(&id, &record, caller.is_operator()).await?;
         let key = Some(self.key_to_proto(&id, record));
         Ok(Response::new(ImportAccessKeyResponse { key, endpoint: self.endpoint.clone() }))

@@ -56,13 +56,13 @@ impl Protection for Api {
         &self,
         request: Request<CreateAppendOnlyKeyRequest>,
     ) -> Result<Response<CreateAccessKeyResponse>, Status> {
-        let caller = Caller::admit(&request, Action::Write)?;
+        let creator = self.admit_creator(&request, Action::Write)?;
         let CreateAppendOnlyKeyRequest { project, comment, bucket, prefix, lifetime_s } =
             request.into_inner();
         let scope = KeyScope { is_append_only: true, ..key_scope(&bucket, &prefix, lifetime_s)? };
-        self.check_scope(&caller, &scope).await?;
+        self.check_scope(&creator.caller, &scope).await?;
         let request = CreateAccessKeyRequest { project, comment, is_read_only: false };
-        self.create_key(&caller, request, Some(scope)).await
+        self.create_key(&creator, request, Some(scope)).await
     }
 
     async fn roll_back_bucket(

@@ -2,7 +2,7 @@
 
 use lightningstor_proto::v1::{CreateSessionRequest, Session, sessions_server::Sessions};
 use photon_projects::SYSTEM_PROJECT;
-use photon_runtime::{Action, Token};
+use photon_runtime::{Action, token::credential_sha256};
 use tonic::{Request, Response, Status};
 
 use super::{Api, key_action, new_key_id, new_secret, visibility::Caller};
@@ -13,14 +13,9 @@ use crate::{
     metadata::records::{Account, Owner},
 };
 
-/// A session outlives the revocation of its creator's token by at most this time. A user's ends with the login.
+/// A session outlives the revocation of a token without an owner by at most this time. A user's ends with the
+/// login or token.
 const LIFETIME_S_MAX: u32 = 900;
-
-fn token_sha256<T>(request: &Request<T>) -> Option<String> {
-    let (_scheme, credential) = request.metadata().get("authorization")?.to_str().ok()?.split_once(' ')?;
-    let (secret, _scope) = photon_runtime::token::split_scope(credential);
-    Some(secret.parse::<Token>().ok()?.sha256_hex())
-}
 
 #[tonic::async_trait]
 impl Sessions for Api {
@@ -30,7 +25,11 @@ impl Sessions for Api {
     ) -> Result<Response<Session>, Status> {
         let action = key_action(request.get_ref().is_read_only);
         let caller = Caller::admit(&request, action)?;
-        let user_session = token_sha256(&request).filter(|sha256| self.projects.session(sha256).is_some());
+        let user_session = self.projects.creator(&request)?.and_then(|_user| credential_sha256(&request));
+        // Earlier releases refuse a session that is tied to a token.
+        let is_tied_to_token =
+            user_session.as_ref().is_some_and(|sha256| self.projects.session(sha256).is_none());
+        let gate = if is_tied_to_token { &self.credentials_gate } else { &self.objects.budgets.gate };
         let CreateSessionRequest { project, is_read_only, lifetime_s } = request.into_inner();
         if lifetime_s > LIFETIME_S_MAX {
             let message = format!("lifetime_s: {lifetime_s}, expected at most {LIFETIME_S_MAX}");
@@ -47,7 +46,7 @@ impl Sessions for Api {
         caller.allow(action, &owner.project)?;
         // The console creates a read-only session for every page that it shows.
         photon_runtime::audit::current().set_is_change(!is_read_only);
-        if self.is_endpoint_shared && !self.objects.budgets.gate.is_open() {
+        if self.is_endpoint_shared && !gate.is_open() {
             return Err(Status::unimplemented("sessions need all nodes to be upgraded; use an access key"));
         }
         let lifetime_s = if lifetime_s == 0 { LIFETIME_S_MAX } else { lifetime_s };

@@ -2,8 +2,8 @@
 
 use lightningstor_proto::v1::{GetSigningKeyRequest, GetSigningKeyResponse};
 use lightningstor_sigv4::Scope;
-use photon_projects::SYSTEM_PROJECT;
-use photon_runtime::{Action, Resource, authorize, errors::chain, principal};
+use photon_projects::{SYSTEM_PROJECT, ownership::OwnerState};
+use photon_runtime::{Action, Resource, TokensUnread, authorize, errors::chain, principal};
 use time::{Duration, OffsetDateTime};
 use tonic::{Request, Response, Status};
 
@@ -33,6 +33,11 @@ impl Api {
         let key = key
             .filter(|key| key.scope.is_none() && key.owner.project != SYSTEM_PROJECT)
             .ok_or_else(|| Status::not_found(format!("there is no access key {id:?}")))?;
+        match key.owner_state(&self.projects) {
+            state if state.is_valid() => {}
+            OwnerState::Unknown => return Err(Status::unavailable(TokensUnread.to_string())),
+            _ => return Err(Status::not_found(format!("the access key {id:?} is suspended"))),
+        }
         Ok(Response::new(GetSigningKeyResponse {
             signing_key: key.signing_bytes(&Scope { date, region, service }).to_vec().into(),
             project: key.owner.project.clone(),

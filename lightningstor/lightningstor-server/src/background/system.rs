@@ -61,6 +61,7 @@ pub(crate) fn key_record(catalog: &Catalog, id: &str, secret: &str) -> Result<Ac
         reader: None,
         is_viewers: false,
         scope: None,
+        ownership: None,
     })
 }
 

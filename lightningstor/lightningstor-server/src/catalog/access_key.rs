@@ -4,6 +4,10 @@ use std::{collections::HashMap, sync::Arc};
 
 use lightningstor_sigv4::{Scope, SigningKey, v2};
 use parking_lot::Mutex;
+use photon_projects::{
+    Projects,
+    ownership::{OwnerState, Ownership},
+};
 use photon_runtime::Secret;
 
 use crate::metadata::records::{KeyScope, Owner};
@@ -19,6 +23,7 @@ pub(crate) struct AccessKey {
     pub(crate) scope: Option<Arc<KeyScope>>,
     /// Whether the key belongs to an operator's session.
     pub(crate) is_operator: bool,
+    pub(super) ownership: Option<Ownership>,
     secret: Secret,
     /// Cached keys derived from the secret, one per credential scope.
     signing_keys: Mutex<HashMap<Scope, SigningKey>>,
@@ -30,10 +35,16 @@ impl AccessKey {
             owner: Arc::new(owner),
             is_read_only,
             is_operator: false,
+            ownership: None,
             secret,
             scope: scope.map(Arc::new),
             signing_keys: Mutex::default(),
         }
+    }
+
+    /// A key that no user has created is always active.
+    pub(crate) fn owner_state(&self, projects: &Projects) -> OwnerState {
+        self.ownership.as_ref().map_or(OwnerState::Active, |ownership| projects.owner_state(ownership))
     }
 
     /// Returns the signing key for a credential scope.

@@ -16,7 +16,7 @@ pub(crate) struct SessionClaims {
     pub(crate) is_read_only: bool,
     pub(crate) is_operator: bool,
     pub(crate) expires_unix_ms: u64,
-    /// The hash of the user's session that requested the credentials. They end with it.
+    /// The hash of the user's session or token that requested the credentials. They end with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) user_session: Option<String>,
 }
@@ -25,7 +25,11 @@ impl SessionClaims {
     /// Whether the user who requested the credentials, if any, could still request them.
     pub(crate) fn is_backed_by(&self, sessions: &dyn TokenSource) -> Result<bool, TokensUnread> {
         let Some(sha256_hex) = &self.user_session else { return Ok(true) };
-        let Some(user) = sessions.scoped_owner(sha256_hex, &self.project)? else { return Ok(false) };
+        let user = match sessions.scoped_owner(sha256_hex, &self.project)? {
+            Some(user) => Some(user),
+            None => sessions.owner(sha256_hex)?,
+        };
+        let Some(user) = user else { return Ok(false) };
         let action = if self.is_read_only { Action::Read } else { Action::Write };
         let has_role = authorize(&user, action, &Resource::Storage(&self.project)).is_ok();
         Ok(has_role && (user.project().is_none() || !self.is_operator))

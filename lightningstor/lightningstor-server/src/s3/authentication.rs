@@ -4,6 +4,7 @@ use std::{ops::RangeInclusive, sync::Arc};
 
 use http::{HeaderName, HeaderValue, request::Parts};
 use lightningstor_sigv4::{AuthType, Caller, Request, authenticate, authenticate_form, v2};
+use photon_projects::ownership::OwnerState;
 use s3s::{S3Error, S3ErrorCode};
 use time::OffsetDateTime;
 
@@ -89,7 +90,7 @@ impl S3 {
         Ok((size_range, identity))
     }
 
-    /// Looks up an access key or session, and rejects expired ones.
+    /// Looks up an access key or session, and rejects expired and suspended ones.
     async fn find_access_key(
         &self,
         id: &str,
@@ -114,7 +115,14 @@ impl S3 {
         if key.scope.as_ref().is_some_and(|scope| scope.is_expired(clock::unix_ms())) {
             return Err(S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, "the access key has expired"));
         }
-        Ok(key)
+        match self.0.projects.as_ref().map(|projects| key.owner_state(projects)) {
+            Some(OwnerState::Unknown) => Err(S3ErrorCode::ServiceUnavailable.into()),
+            Some(state) if !state.is_valid() => {
+                let message = "the access key is suspended, because its owner's access has ended";
+                Err(S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, message))
+            }
+            _ => Ok(key),
+        }
     }
 }
 

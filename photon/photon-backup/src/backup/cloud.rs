@@ -91,7 +91,8 @@ impl Control {
         self.repeat(BackupUpkeepClient::new, rpc).await
     }
 
-    async fn repeat<C, T>(
+    /// Like [`Self::call`], for the service that `new_client` selects.
+    pub(super) async fn repeat<C, T>(
         &self,
         new_client: fn(AuthChannel) -> C,
         rpc: impl AsyncFn(C) -> Result<Response<T>, Status>,

@@ -316,6 +316,7 @@ pub(super) async fn run_due(cloud: &Cloud<'_>) -> Result<()> {
         return Ok(());
     }
     let BackupStatus { mut schedules, node, .. } = cloud.control.status().await?;
+    Box::pin(target::requests::serve(cloud)).await?;
     schedules.retain(|schedule| schedule.due_in_s == 0);
     let now_ms = unix_ms();
     schedules.sort_by_key(|schedule| {

@@ -1,6 +1,7 @@
 //! `photon backup target`: the named places that store the cloud's backups.
 
 mod passphrase;
+pub(super) mod requests;
 
 use std::fs;
 

@@ -18,7 +18,7 @@ use lightningstor_records::{
 };
 use metadata_store::Entity;
 use photon_projects::{
-    DEFAULT_PROJECT, Editor, NAMESPACE, SYSTEM_PROJECT,
+    DEFAULT_PROJECT, Editor, NAMESPACE, SYSTEM_PROJECT, StoredToken,
     layout::{NODE_COUNTER, PROJECT_COUNT, TOKEN_COUNT, TOKENS, control::ROLLED_BACK},
 };
 use serde::{Deserialize, Serialize};
@@ -47,14 +47,14 @@ impl Entity for RolledBack {
 }
 
 pub(super) enum Credential {
-    Token { name: String },
+    Token(Box<StoredToken>),
     AccessKey { id: String, project: String, kind: Kind },
 }
 
 impl fmt::Display for Credential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Token { name } => write!(f, "token {name}"),
+            Self::Token(stored) => write!(f, "token {}", stored.token.name),
             Self::AccessKey { id, .. } => write!(f, "access key {id}"),
         }
     }
@@ -100,7 +100,7 @@ impl Unrevoked {
         }
         for stored in Editor::new(backup.open(TOKENS).await?).stored_tokens().await? {
             if !self.0.contains(&format!("{TOKENS}{}", stored.sha256)) {
-                revoked.push(Credential::Token { name: stored.token.name });
+                revoked.push(Credential::Token(Box::new(stored)));
             }
         }
         Ok(revoked)
@@ -172,7 +172,7 @@ pub(super) async fn revoke(restored: &Stores<'_>, revoked: &[Credential]) -> Res
     let mut kinds_by_project = BTreeMap::<_, Vec<_>>::new();
     for credential in revoked {
         match credential {
-            Credential::Token { name } => editor.revoke_token(name).await?,
+            Credential::Token(stored) => editor.revoke_stored_token(stored).await?,
             Credential::AccessKey { id, project, kind } => {
                 key_ids.insert(id.as_str());
                 kinds_by_project.entry(project.as_str()).or_default().push(*kind);

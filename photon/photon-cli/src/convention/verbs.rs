@@ -1,14 +1,16 @@
 //! The words that may end a command, by their effect.
 
-const READING: &str = "audit ca completions doctor export exposed flows get graph history list logs man members \
-    names plan pools presign schedules services show stats status top trace usage whoami why";
-const REMOVING: &str = "delete disallow discard end remove revoke uninstall unschedule";
+const READING: &str = "audit ca completions credentials doctor export exposed flows get graph history \
+    list logs man members names plan pools presign schedules services show stats status top trace usage \
+    whoami why";
+const REMOVING: &str = "delete disallow discard end remove reset revoke uninstall unlink unschedule";
 const CHANGING: &str = "acls add adopt all allow assign attach block capture change-password clone close \
-    complete confirm-ds connect console copy cordon create defaults detach disable disconnect down drain enable \
-    exec fetch forward grant import init issue launch limit login logout maintenance move name open pack \
-    passphrase pause plug private promote prune public put recover rename replace reset-password resize restart \
-    restore resume rollback rollover run schedule scheme screen sealing-key set ssh start stop test token \
-    unassign unblock uncordon unplug up update uplink use verify versioning";
+    complete confirm-ds connect console copy cordon create defaults detach disable disconnect down drain \
+    enable exec fetch forward grant hand-over import init invite issue launch limit link login logout \
+    maintenance move name open pack passphrase pause plug private promote prune public put recover rename \
+    replace require reset-password resize restart restore resume rollback rollover run schedule scheme \
+    screen sealing-key set ssh start stop test token unassign unblock uncordon unplug up update uplink use \
+    verify versioning";
 
 /// The effect of a command on the cloud.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,6 +12,7 @@ use crate::{
     connect::FlashDns,
     outcome::report,
     output::{Output, Row, line, remark},
+    user::credentials::Owner,
 };
 
 /// Subcommands for TSIG keys.
@@ -73,18 +74,21 @@ struct KeyRow {
     update: bool,
     names: Vec<String>,
     types: Vec<String>,
+    #[serde(flatten)]
+    owner: Owner,
 }
 
 impl From<v1::TsigKey> for KeyRow {
     fn from(key: v1::TsigKey) -> Self {
-        let v1::TsigKey { name, algorithm, secret, transfer, update, names, types } = key;
-        Self { name, algorithm, secret, transfer, update, names, types }
+        let v1::TsigKey { name, algorithm, secret, transfer, update, names, types, owner } = key;
+        let owner = owner.map(|owner| Owner::new(owner.user, owner.state)).unwrap_or_default();
+        Self { name, algorithm, secret, transfer, update, names, types, owner }
     }
 }
 
 impl Row for KeyRow {
     const COLUMNS: &'static [&'static str] =
-        &["KEY", "ALGORITHM", "TRANSFER", "UPDATE NAMES", "UPDATE TYPES"];
+        &["KEY", "ALGORITHM", "TRANSFER", "UPDATE NAMES", "UPDATE TYPES", "OWNER"];
 
     fn cells(&self) -> Vec<String> {
         let allowed = |limits: &[String]| match limits {
@@ -92,7 +96,14 @@ impl Row for KeyRow {
             _ => limits.join(" "),
         };
         let transfer = if self.transfer { "yes" } else { "no" }.to_owned();
-        vec![self.name.clone(), self.algorithm.clone(), transfer, allowed(&self.names), allowed(&self.types)]
+        vec![
+            self.name.clone(),
+            self.algorithm.clone(),
+            transfer,
+            allowed(&self.names),
+            allowed(&self.types),
+            self.owner.cell(),
+        ]
     }
 }
 

@@ -10,10 +10,15 @@ use crate::failure::Misuse;
 const LINE_BYTES_MAX: u64 = 4 << 10;
 
 pub(crate) fn read(prompt: &str) -> Result<String> {
+    read_secret(prompt, "password")
+}
+
+/// `kind` names the secret in errors.
+pub(super) fn read_secret(prompt: &str, kind: &str) -> Result<String> {
     let line = if io::stdin().is_terminal() { read_hidden(prompt) } else { read_line() };
-    let line = line.context("the password cannot be read")?;
+    let line = line.with_context(|| format!("the {kind} cannot be read"))?;
     let password = line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
-    ensure!(!password.is_empty(), Misuse("the password is empty".to_owned()));
+    ensure!(!password.is_empty(), Misuse(format!("the {kind} is empty")));
     Ok(password.to_owned())
 }
 

@@ -15,7 +15,7 @@ use photon_projects::DEFAULT_PROJECT;
 use photon_runtime::{CaPin, ClientTls, Token};
 use tonic::{Code, Status, transport::Channel};
 
-use super::{browser, fetch_ca, password, url};
+use super::{browser, fetch_ca, password, second_factor, url};
 use crate::{
     connect::{nodes, request},
     context::Context,
@@ -42,8 +42,8 @@ pub(super) async fn start(
     let session = match method {
         Method::Password { user } => {
             let password = password::read(&format!("Password of {user}"))?;
-            let message = LogInRequest { user, password, client: CLIENT.to_owned() };
-            client.log_in(request(message, timeout)).await.map_err(without_hint)?.into_inner()
+            let message = LogInRequest { user, password, client: CLIENT.to_owned(), ..Default::default() };
+            second_factor::log_in(&mut client, message, timeout).await?
         }
         Method::Oidc { callback_port } => browser::log_in(&mut client, callback_port, timeout).await?,
     };

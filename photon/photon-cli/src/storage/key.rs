@@ -21,7 +21,7 @@ use serde::Serialize;
 use super::{profile, project_label, read_secret};
 use crate::{
     connect::LightningStor, convention::json, outcome::report, selection::lookup::Project,
-    service::duration::parse_duration, timestamp::format_time,
+    service::duration::parse_duration, timestamp::format_time, user::credentials::Owner,
 };
 
 /// Subcommands for access keys.
@@ -146,11 +146,23 @@ struct KeyRow {
     bucket: String,
     prefix: String,
     expires_unix_ms: Option<u64>,
+    #[serde(flatten)]
+    owner: Owner,
 }
 
 impl From<AccessKey> for KeyRow {
     fn from(key: AccessKey) -> Self {
-        let AccessKey { id, project, comment, created_unix_ms, arn, project_name, is_read_only, scope } = key;
+        let AccessKey {
+            id,
+            project,
+            comment,
+            created_unix_ms,
+            arn,
+            project_name,
+            is_read_only,
+            scope,
+            owner,
+        } = key;
         let is_scoped = scope.is_some();
         let KeyScope { bucket, prefix, expires_unix_ms, is_append_only } = scope.unwrap_or_default();
         let expires_unix_ms = Some(expires_unix_ms).filter(|expiry| *expiry > 0);
@@ -168,13 +180,14 @@ impl From<AccessKey> for KeyRow {
             bucket,
             prefix,
             expires_unix_ms,
+            owner: owner.map(|owner| Owner::new(owner.user, owner.state)).unwrap_or_default(),
         }
     }
 }
 
 impl Row for KeyRow {
     const COLUMNS: &'static [&'static str] =
-        &["ACCESS KEY", "PROJECT", "ACCESS", "SCOPE", "EXPIRES", "COMMENT"];
+        &["ACCESS KEY", "PROJECT", "ACCESS", "SCOPE", "EXPIRES", "OWNER", "COMMENT"];
 
     fn cells(&self) -> Vec<String> {
         let access = match (self.is_read_only, self.is_append_only) {
@@ -198,6 +211,7 @@ impl Row for KeyRow {
             access.to_owned(),
             scope,
             expires,
+            self.owner.cell(),
             self.comment.clone(),
         ]
     }

@@ -64,7 +64,8 @@ pub(super) async fn create(
             response.into_inner().token.parse()?
         }
         Route::Direct(access) => {
-            tokens::create_join_token(&access.open_or_create().await?, &access.context.ca, request).await?
+            tokens::create_join_token(&access.open_or_create().await?, &access.context.ca, request, None)
+                .await?
         }
     };
     match output {

@@ -4,7 +4,10 @@ use std::fmt;
 
 use anyhow::Result;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
-use photon_cluster::cloud::{Empty, GroupRoleRequest, RoleGrant, UserRoleRequest};
+use photon_cluster::cloud::{
+    Empty, GroupRoleRequest, ListMembersRequest, Member, RoleGrant, UserRoleRequest,
+    members_client::MembersClient,
+};
 use photon_projects::DEFAULT_PROJECT;
 use serde::Serialize;
 
@@ -12,6 +15,7 @@ use super::{Voter, non_empty};
 use crate::{
     context,
     convention::json,
+    login::session,
     outcome::report,
     output::{Output, Row},
     selection,
@@ -28,9 +32,9 @@ pub(crate) const EXAMPLES: &str = "Examples:
 pub(crate) enum Command {
     /// Give a role to a user or group, in place of an earlier one in that project.
     Grant(Assignment),
-    /// Take a role from a user or group. Takes effect in open sessions within seconds.
+    /// Take a role from a user or group. Takes effect in open sessions and credentials within seconds.
     Revoke(Assignment),
-    /// List the roles that were granted to users and groups.
+    /// List the roles that were granted to users and groups. A member sees the users of the project.
     List,
 }
 
@@ -156,7 +160,27 @@ async fn change(voter: &Voter, assignment: Assignment, is_granted: bool) -> Resu
     Ok(report(&format!("the roles of {} are now: {roles}", user.name))?)
 }
 
+/// Whether the context has the session of a user who is no operator.
+pub(crate) async fn is_member(voter: &Voter) -> Result<bool> {
+    if session::read(&voter.context).is_none() {
+        return Ok(false);
+    }
+    let user = voter.sessions().get_current_user(voter.request(Empty {})).await?.into_inner();
+    Ok(user.roles.iter().all(|grant| !grant.project_id.is_empty()))
+}
+
+async fn list_members(voter: &Voter) -> Result<Vec<RoleRow>> {
+    let request = voter.request(ListMembersRequest::default());
+    let members = MembersClient::new(voter.channel.clone()).list_members(request).await?.into_inner().members;
+    let to_row =
+        |member: Member| RoleRow { user: Some(member.user), grant: member.role.unwrap_or_default().into() };
+    Ok(members.into_iter().map(to_row).collect())
+}
+
 async fn list(voter: &Voter) -> Result<Vec<RoleRow>> {
+    if is_member(voter).await? {
+        return list_members(voter).await;
+    }
     let mut rows = Vec::new();
     for user in voter.list_users().await? {
         let direct = user.roles.into_iter().filter(|grant| grant.group.is_empty());

@@ -23,8 +23,6 @@ pub(crate) const EXAMPLES: &str = "Examples:
   photon session list --user ada@example.org
   photon session end 3f9a1c0e5b7d2468";
 
-pub(super) const REMAINING_ACCESS: &str = "Tokens, access keys and SSH keys that the user has created belong to the cloud or a project, and stay valid.";
-
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// List your sessions. For an operator, list those of all users.

@@ -11,7 +11,7 @@ use serde_json::Value;
 const OPENAPI_DIR: &str = "../../docs/openapi";
 
 /// Each service with its descriptors.
-const SERVICES: [(&str, &[u8]); 8] = [
+pub(crate) const SERVICES: [(&str, &[u8]); 8] = [
     ("photon", photon_cluster::FILE_DESCRIPTOR_SET),
     ("chainfire", chainfire_proto::OWN_FILE_DESCRIPTOR_SET),
     ("fiberlb", fiberlb_proto::FILE_DESCRIPTOR_SET),
@@ -22,8 +22,9 @@ const SERVICES: [(&str, &[u8]); 8] = [
     ("prismnet", prismnet_proto::FILE_DESCRIPTOR_SET),
 ];
 /// Server-to-server gRPC services, which the documents omit.
-const INTERNAL_SERVICES: [&str; 15] = [
+const INTERNAL_SERVICES: [&str; 16] = [
     "photon.cloud.v1.AuditPeers",
+    "photon.cloud.v1.BackupTargetRequests",
     "photon.join.v1.Joining",
     "photon.join.v1.SecretChanges",
     "photon.lightningstor.v1.PeerInventories",

@@ -5,11 +5,14 @@ use std::{collections::HashMap, fs, path::Path, time::Duration};
 use anyhow::{Context as _, Result, ensure};
 use photon_cluster::{
     JoinToken,
-    cloud::{CreateJoinTokenRequest, CreateTokenRequest, JoinTokenDetails, TokenDetails},
+    cloud::{CreateJoinTokenRequest, CreateTokenRequest, CredentialOwner, JoinTokenDetails, TokenDetails},
     join_service_address,
 };
-use photon_projects::{DEFAULT_PROJECT, EditError, Editor, Grant, JoinTokenSpec, StoredToken};
-use photon_runtime::{CaPin, Token, authority_sha256, pki::sha256_hex};
+use photon_projects::{
+    DEFAULT_PROJECT, EditError, Editor, Grant, JoinTokenSpec, StoredToken, TokenCreator,
+    ownership::OwnerState,
+};
+use photon_runtime::{CaPin, Token, UserRef, authority_sha256, pki::sha256_hex};
 
 use crate::failure::Misuse;
 
@@ -30,29 +33,31 @@ pub async fn create(
     request: CreateTokenRequest,
     lifetime: Option<Duration>,
 ) -> Result<(Token, String), EditError> {
-    let CreateTokenRequest { name, role, project: project_name } = request;
-    let project =
-        editor.project(if project_name.is_empty() { DEFAULT_PROJECT } else { &project_name }).await?.id;
-    let grant = match role.to_ascii_lowercase().as_str() {
-        "viewer" => Grant::Viewer { project },
-        "editor" => Grant::Editor { project },
-        "admin" if project_name.is_empty() => Grant::Admin,
-        _ => {
-            let accepted = "viewer, editor, or admin without a project";
-            return Err(EditError::Invalid { field: "role", found: role, accepted });
-        }
-    };
+    let CreateTokenRequest { name, role, project } = request;
+    let grant = parse_grant(editor, &role, &project).await?;
     let project_id = grant.project().unwrap_or_default().to_owned();
-    let token = match lifetime {
-        Some(lifetime) => editor.create_expiring_token(&name, grant, lifetime).await?,
-        None => editor.create_token(&name, grant).await?,
-    };
+    let token = editor.create_token_as(TokenCreator::OperatorToken, &name, grant, lifetime).await?;
     Ok((token, project_id))
 }
 
+/// Resolves the `role` and `project` fields of a request.
+pub async fn parse_grant(editor: &Editor, role: &str, project_name: &str) -> Result<Grant, EditError> {
+    let project =
+        editor.project(if project_name.is_empty() { DEFAULT_PROJECT } else { project_name }).await?.id;
+    match role.to_ascii_lowercase().as_str() {
+        "viewer" => Ok(Grant::Viewer { project }),
+        "editor" => Ok(Grant::Editor { project }),
+        "admin" if project_name.is_empty() => Ok(Grant::Admin),
+        _ => {
+            let accepted = "viewer, editor, or admin without a project";
+            Err(EditError::Invalid { field: "role", found: role.to_owned(), accepted })
+        }
+    }
+}
+
 /// Converts a token's record for the API. `uses` maps hashes to the time of their last use.
-pub fn details(stored: StoredToken, uses: &HashMap<String, u64>) -> TokenDetails {
-    let StoredToken { token, sha256, expires_unix_ms, .. } = stored;
+pub fn details(stored: StoredToken, state: Option<OwnerState>, uses: &HashMap<String, u64>) -> TokenDetails {
+    let StoredToken { token, sha256, expires_unix_ms, owner, .. } = stored;
     TokenDetails {
         name: token.name,
         role: token.grant.role().to_owned(),
@@ -60,6 +65,12 @@ pub fn details(stored: StoredToken, uses: &HashMap<String, u64>) -> TokenDetails
         created_unix_ms: token.created_unix_ms,
         expires_unix_ms: expires_unix_ms.unwrap_or_default(),
         last_used_unix_ms: uses.get(&sha256).copied().unwrap_or_default(),
+        owner: owner.zip(state).map(|(owner, state)| CredentialOwner {
+            user: owner.user_name,
+            user_id: owner.user_id,
+            state: state.name().to_owned(),
+            credential_id: owner.credential_id,
+        }),
     }
 }
 
@@ -68,6 +79,7 @@ pub async fn create_join_token(
     editor: &Editor,
     ca_file: &Path,
     request: CreateJoinTokenRequest,
+    creator: Option<UserRef>,
 ) -> Result<JoinToken> {
     let spec = join_token_spec(request)?;
     let voters = editor.machines().await?.into_iter().filter(|node| node.voter);
@@ -77,7 +89,7 @@ pub async fn create_join_token(
     let fingerprint =
         authority_sha256(&ca).with_context(|| format!("{} holds no certificate", ca_file.display()))?;
     let token = JoinToken::generate(CaPin(fingerprint), &addresses);
-    editor.create_join_token(&sha256_hex(token.secret()), spec).await?;
+    editor.create_join_token_as(creator, &sha256_hex(token.secret()), spec).await?;
     Ok(token)
 }
 

@@ -43,7 +43,7 @@ impl Progress {
 
     /// Sets the message shown next to the byte count.
     pub fn set_message(&self, message: String) {
-        self.0.set_message(message);
+        self.0.set_message(photon_runtime::output::printable(&message).into_owned());
     }
 
     /// Prints a permanent line above the bar.

@@ -1,6 +1,9 @@
-//! The `Backups` and `BackupUpkeep` services.
+//! The services for backups, their targets and their upkeep.
 
-use photon_join_proto::cloud::{self, Empty, backup_upkeep_server::BackupUpkeep, backups_server::Backups};
+use photon_join_proto::cloud::{
+    self, Empty, backup_target_requests_server::BackupTargetRequests, backup_targets_server::BackupTargets,
+    backup_upkeep_server::BackupUpkeep, backups_server::Backups,
+};
 use photon_runtime::Action;
 use tonic::{Request, Response};
 
@@ -83,6 +86,29 @@ impl BackupUpkeep for Api {
     async fn put_backup_check(&self, request: Request<cloud::BackupCheck>) -> Reply<Empty> {
         let request = self.authorize_operator(request, Action::Admin)?;
         self.control()?.backups.put_check(request).await?;
+        Ok(Response::new(Empty {}))
+    }
+}
+
+#[tonic::async_trait]
+impl BackupTargets for Api {
+    async fn add_backup_target(&self, request: Request<cloud::BackupTarget>) -> Reply<Empty> {
+        let target = self.authorize_operator(request, Action::Admin)?;
+        self.control()?.backups.add_target(target).await?;
+        Ok(Response::new(Empty {}))
+    }
+}
+
+#[tonic::async_trait]
+impl BackupTargetRequests for Api {
+    async fn take_target_request(&self, request: Request<Empty>) -> Reply<cloud::TargetRequest> {
+        self.authorize_operator(request, Action::Admin)?;
+        Ok(Response::new(self.control()?.backups.new_target.take()))
+    }
+
+    async fn finish_target_request(&self, request: Request<cloud::TargetResult>) -> Reply<Empty> {
+        let result = self.authorize_operator(request, Action::Admin)?;
+        self.control()?.backups.new_target.finish(result);
         Ok(Response::new(Empty {}))
     }
 }

@@ -65,12 +65,12 @@ impl Logins for LoginApi {
     }
 
     async fn log_in(&self, request: Request<LogInRequest>) -> Reply<NewSession> {
-        let LogInRequest { user, password, client } = request.get_ref();
+        let LogInRequest { user, password, client, .. } = request.get_ref();
         require_field("user", user)?;
         require_field("password", password)?;
         let identity = self.identity()?;
         let client = self.client(&request, "LogIn", client)?;
-        conclude(&client, identity.log_in(user, password, &client).await).await
+        conclude(&client, identity.log_in(request.get_ref(), &client).await).await
     }
 
     async fn get_oidc_redirect(&self, request: Request<GetOidcRedirectRequest>) -> Reply<OidcRedirect> {

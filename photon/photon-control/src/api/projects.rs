@@ -6,7 +6,7 @@ use photon_projects::Project;
 use photon_runtime::{Action, audit};
 use tonic::{Request, Response};
 
-use super::{Api, Reply};
+use super::{Api, Reply, credential_sha256};
 
 #[tonic::async_trait]
 impl Projects for Api {
@@ -17,8 +17,14 @@ impl Projects for Api {
     }
 
     async fn list_projects(&self, request: Request<cloud::Empty>) -> Reply<cloud::ListProjectsResponse> {
-        self.authorize_operator(request, Action::Read)?;
-        let projects = self.edit(async |editor| editor.projects().await).await?;
+        let session = credential_sha256(&request).and_then(|sha256| self.projects.session(&sha256));
+        let projects = match session.filter(|(_, roles)| !roles.is_operator) {
+            Some((_, roles)) => roles.projects.keys().filter_map(|id| self.projects.known(id)).collect(),
+            None => {
+                self.authorize_operator(request, Action::Read)?;
+                self.edit(async |editor| editor.projects().await).await?
+            }
+        };
         Ok(Response::new(cloud::ListProjectsResponse {
             projects: projects.into_iter().map(to_proto).collect(),
         }))

@@ -48,6 +48,7 @@ impl RoleView {
             roles,
             issuer,
             subject,
+            invited_email: user.invited_email.unwrap_or_default(),
             created_unix_ms: user.created_unix_ms,
             last_login_unix_ms: user.last_login_unix_ms,
         }

@@ -56,6 +56,11 @@ impl Secrets for Api {
         for name in CredentialStore::new(&self.pki).other_token_names().map_err(|error| to_status(&error))? {
             add("token of photon pki", name);
         }
+        let factors = control.identity.second_factors("").await?.second_factors;
+        let count = factors.iter().filter(|factor| factor.is_enabled).count();
+        if count > 0 {
+            add("TOTP secrets", format!("users: {count}; see: photon user list"));
+        }
         let provider = control.identity.provider_settings().await?;
         if provider.has_client_secret {
             add("OIDC client secret", provider.issuer);

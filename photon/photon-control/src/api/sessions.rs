@@ -104,7 +104,7 @@ fn no_session() -> Status {
 
 impl Api {
     /// Reads the caller's user and session from the database, which may be ahead of the cache.
-    async fn current_session<T>(&self, request: &Request<T>) -> Result<(User, Session), Status> {
+    pub(super) async fn current_session<T>(&self, request: &Request<T>) -> Result<(User, Session), Status> {
         let sha256 = credential_sha256(request).ok_or_else(no_session)?;
         let (cached, _) = self.projects.session(&sha256).ok_or_else(no_session)?;
         let user = self.editor()?.user(&cached.id).await.map_err(edit_status)?;

@@ -98,7 +98,7 @@ impl Api {
         Ok((users, next_name))
     }
 
-    async fn describe_user(&self, user: User) -> Result<cloud::User, Status> {
+    pub(super) async fn describe_user(&self, user: User) -> Result<cloud::User, Status> {
         Ok(RoleView::read(self.editor()?).await?.user(user))
     }
 

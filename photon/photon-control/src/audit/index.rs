@@ -52,6 +52,12 @@ fn pool_number(record: &Record) -> usize {
     }
 }
 
+/// Dynamic DNS updates have a share of their own, because a DHCP server sends them all day.
+fn share_name(record: &Record) -> String {
+    let suffix = if record.field(Field::Api) == "dns" { " dns" } else { "" };
+    [record.field(Field::Project), suffix].concat()
+}
+
 impl Index {
     pub(super) fn new(bytes_max: usize) -> Self {
         Self {
@@ -75,7 +81,7 @@ impl Index {
         self.remove(key);
         let number = pool_number(&record);
         let pool = &mut self.pools[number];
-        let share = pool.projects.entry(record.field(Field::Project).to_owned()).or_default();
+        let share = pool.projects.entry(share_name(&record)).or_default();
         share.keys.insert(key);
         share.bytes += record.bytes();
         pool.bytes += record.bytes();
@@ -92,7 +98,7 @@ impl Index {
         self.sequence.remove(&sequence);
         let pool = &mut self.pools[pool_number(&record)];
         pool.bytes -= record.bytes();
-        let project = record.field(Field::Project);
+        let project = &share_name(&record);
         if let Some(share) = pool.projects.get_mut(project) {
             share.bytes -= record.bytes();
             share.keys.remove(&key);

@@ -14,6 +14,8 @@ use super::{
 
 const PAGE_SIZE_DEFAULT: usize = 100;
 const PAGE_SIZE_MAX: usize = 2_000;
+/// Clients accept messages of 4 MiB, and CSV may double a text.
+const PAGE_BYTES_MAX: usize = 1_800 << 10;
 const WORDS_MAX: usize = 8;
 const TEXT_BYTES_MAX: usize = 256;
 
@@ -92,8 +94,13 @@ impl Query {
 
     pub(super) fn run(&self, index: &Index) -> Page {
         let mut matches = index.newest_first(self.keys.clone()).filter(|record| self.matches(record));
-        let entries: Vec<_> =
-            matches.by_ref().take(self.page_size).map(|record| record.to_proto(self.is_member())).collect();
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        while entries.len() < self.page_size && bytes < PAGE_BYTES_MAX {
+            let Some(record) = matches.next() else { break };
+            bytes += record.bytes();
+            entries.push(record.to_proto(self.is_member()));
+        }
         let last = entries.last().filter(|_| matches.next().is_some());
         Page { next_page_token: last.map(|entry| entry.id.clone()).unwrap_or_default(), entries }
     }
@@ -117,7 +124,7 @@ impl Query {
             && has_words(record.visible_text(false))
             && (self.user.is_empty() || has(Field::User, &self.user) || has(Field::UserId, &self.user))
             && (self.service.is_empty() || has(Field::Service, &self.service))
-            && self.action.as_ref().is_none_or(|action| action.is_match(record.field(Field::Action)))
+            && self.action.as_ref().is_none_or(|action| record.actions().any(|name| action.is_match(name)))
             // A search must not reveal the hidden fields. Cutting them off is slower, so it comes last.
             && (!self.is_member() || has_words(record.visible_text(true)))
     }

@@ -108,6 +108,13 @@ impl Record {
         self.text.split('\t').nth(field as usize).unwrap_or_default()
     }
 
+    /// The action, and the kinds of changes that it has combined.
+    pub(super) fn actions(&self) -> impl Iterator<Item = &str> {
+        let changes = self.field(Field::Resource).split(" change=").skip(1);
+        let changes = changes.filter_map(|rest| rest.split(' ').next());
+        std::iter::once(self.field(Field::Action)).chain(changes)
+    }
+
     /// Whether the entry belongs to the project with this ID. Faster than comparing [`Field::Project`].
     pub(super) fn is_in(&self, project: &str) -> bool {
         self.text.strip_prefix(project).is_some_and(|rest| rest.starts_with('\t'))

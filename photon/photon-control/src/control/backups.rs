@@ -5,6 +5,7 @@
 //! and renews it until it has a result. Every voter watches the run, and records a failure if it expires.
 
 mod checks;
+mod new_target;
 mod servers;
 #[cfg(test)]
 mod tests;
@@ -66,6 +67,7 @@ pub(crate) struct Backups {
     timers: Arc<Mutex<Timers>>,
     evidence: Arc<Mutex<Option<Evidence>>>,
     endpoints: watch::Sender<servers::Endpoints>,
+    pub(crate) new_target: new_target::Slot,
 }
 
 #[derive(Clone)]
@@ -107,6 +109,7 @@ impl Backups {
             timers: Arc::default(),
             evidence: Arc::default(),
             endpoints: watch::Sender::default(),
+            new_target: new_target::Slot::default(),
         }
     }
 
@@ -311,7 +314,7 @@ impl Backups {
         Ok(last_read.insert(LastRead { state, check_problems, version, read_at: Instant::now() }).clone())
     }
 
-    /// Ends an expired run and updates the evidence. Returns true if this node should start a backup.
+    /// Ends an expired run and updates the evidence. Returns true if this node should start its runner.
     async fn evaluate(&self, LastRead { state, check_problems, .. }: LastRead) -> Result<bool, Status> {
         let now = Instant::now();
         let mut problems = self.timers.lock().problems(&state, now);
@@ -333,7 +336,7 @@ impl Backups {
         }
         let timers = self.timers.lock();
         let is_due = |schedule| timers.due_in(schedule, &self.node, now).is_zero();
-        Ok(state.run.is_none() && state.schedules.values().any(is_due))
+        Ok(self.new_target.is_waiting() || (state.run.is_none() && state.schedules.values().any(is_due)))
     }
 
     fn local_schedule_problem(&self) -> Option<Problem> {

@@ -4,8 +4,10 @@
 //! voters may read:
 //!
 //! ```text
-//! /control/identity/passwords/<user ID>   an Argon2id hash
-//! /control/identity/provider              the OIDC provider, with its sealed client secret
+//! /control/identity/passwords/<user ID>        an Argon2id hash
+//! /control/identity/second-factors/<user ID>   a sealed TOTP secret, and the hashes of recovery codes
+//! /control/identity/policy                     whether all passwords need a second factor
+//! /control/identity/provider                   the OIDC provider, with its sealed client secret
 //! ```
 //!
 //! # Invariants
@@ -13,11 +15,14 @@
 //! - A new hash is stored before the old sessions end, and a login reads the user before the hash. A login
 //!   with the old password therefore fails, or its session is among those that end.
 
+mod claims;
 mod http;
 mod limiter;
 mod oidc;
 mod passwords;
 mod provider;
+mod second_factors;
+mod totp;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -28,7 +33,7 @@ use std::{
 };
 
 use metadata_store::{Backend, Commit, Entity, MetadataStore, StoreError, Version, Write};
-use photon_join_proto::login::NewSession;
+use photon_join_proto::login::{LogInRequest, NewSession};
 use photon_projects::{
     EditError, Editor, token_uses,
     users::{Session, User, normalize_name},
@@ -46,6 +51,7 @@ pub(crate) use self::passwords::NewPassword;
 use self::{
     limiter::{Key, Limiter},
     passwords::{Hasher, PasswordRecord},
+    second_factors::NextStep,
 };
 use crate::{Config, api::edit_error_status, server::spawn_until_shutdown};
 
@@ -65,6 +71,7 @@ struct Shared {
     /// Knows the names in the tokens file.
     operators: Authenticator,
     gate: FeatureGate,
+    credentials_gate: FeatureGate,
     sealing_keys_file: PathBuf,
     limiter: Limiter,
     hasher: Hasher,
@@ -83,8 +90,11 @@ impl Client {
     fn new_session(&self, lifetime_ms: u64) -> (Session, NewSession) {
         let token = Token::generate();
         let session = Session::new(token.sha256_hex(), self.address, &self.description, lifetime_ms);
-        let response =
-            NewSession { token: token.expose().to_owned(), expires_unix_ms: session.expires_unix_ms };
+        let response = NewSession {
+            token: token.expose().to_owned(),
+            expires_unix_ms: session.expires_unix_ms,
+            ..NewSession::default()
+        };
         (session, response)
     }
 }
@@ -106,6 +116,7 @@ impl Identity {
             uses,
             operators: context.authenticator.clone(),
             gate: context.feature_gate(feature_level::USERS),
+            credentials_gate: context.feature_gate(feature_level::USER_CREDENTIALS),
             sealing_keys_file: config.join.credentials.join("sealing.toml"),
             limiter: Limiter::default(),
             hasher: Hasher::default(),
@@ -121,6 +132,12 @@ impl Identity {
             return Err(Status::failed_precondition(format!("{feature} needs a cloud with FlareDB")));
         }
         self.0.gate.require(feature).await
+    }
+
+    /// Like [`Self::require_support`], for [`feature_level::USER_CREDENTIALS`].
+    pub(crate) async fn require_user_credentials(&self, feature: &str) -> Result<(), Status> {
+        self.0.credentials_gate.require(feature).await?;
+        self.require_support(feature).await
     }
 
     pub(crate) async fn create_user(&self, name: &str, password: &NewPassword) -> Result<User, Status> {
@@ -142,10 +159,24 @@ impl Identity {
     pub(crate) async fn delete_user(&self, id_or_name: &str) -> Result<User, Status> {
         let user = self.0.editor.delete_user(id_or_name).await.map_err(edit_status)?;
         // The ID is never reused, so a hash that remains is harmless.
-        if let Err(status) = self.commit(Write::Delete { key: password_key(&user.id) }).await {
+        if let Err(status) = self.delete_secrets(&user).await {
             tracing::warn!(error = status.message(), "cannot delete the password hash of a deleted user");
         }
         Ok(user)
+    }
+
+    /// Removes a user's identity. A password from before the link does not become valid again.
+    pub(crate) async fn unlink(&self, id_or_name: &str) -> Result<User, Status> {
+        let user = self.0.editor.user(id_or_name).await.map_err(edit_status)?;
+        if user.oidc.is_some() {
+            self.delete_secrets(&user).await?;
+        }
+        self.0.editor.unlink_identity(&user.id).await.map_err(edit_status)
+    }
+
+    async fn delete_secrets(&self, user: &User) -> Result<(), Status> {
+        self.commit(Write::Delete { key: password_key(&user.id) }).await?;
+        self.commit(Write::Delete { key: second_factors::key(&user.id) }).await
     }
 
     /// Replaces a user's password, and ends all sessions except the one with the hash `kept_sha256`.
@@ -170,32 +201,45 @@ impl Identity {
         self.0.limiter.run(vec![Key::Confirmation(user.id.clone())], attempt).await
     }
 
-    pub(crate) async fn log_in(
-        &self,
-        name: &str,
-        password: &str,
-        client: &Client,
-    ) -> Result<NewSession, Status> {
-        // A malformed name is not echoed or recorded, because it may be a password in the wrong field.
-        let name = normalize_name(name).unwrap_or_default();
-        client.audit.set_user("", &name);
-        let attempt = Box::pin(self.try_password(&name, password, client));
+    pub(crate) async fn log_in(&self, request: &LogInRequest, client: &Client) -> Result<NewSession, Status> {
+        let name = normalize_name(&request.user).unwrap_or_default();
+        let attempt = Box::pin(self.try_password(&name, request, client));
         self.0.limiter.run(Key::for_password(&name, client.address), attempt).await
     }
 
-    async fn try_password(&self, name: &str, password: &str, client: &Client) -> Result<NewSession, Status> {
+    async fn try_password(
+        &self,
+        name: &str,
+        request: &LogInRequest,
+        client: &Client,
+    ) -> Result<NewSession, Status> {
         let user = match self.0.editor.user(name).await {
             Ok(user) => Some(user),
             Err(EditError::Missing { .. } | EditError::Invalid { .. }) => None,
             Err(error) => return Err(edit_status(error)),
         };
-        let is_correct = self.verify(user.as_ref(), password).await?;
-        if let Some(user) = user.filter(|user| is_correct && !user.is_disabled) {
+        // An unknown name is not recorded, because it may be a password in the wrong field.
+        if let Some(user) = &user {
+            client.audit.set_user("", &user.name);
+        }
+        let is_correct = self.verify(user.as_ref(), &request.password).await?;
+        if let Some(user) = user.filter(|user| is_correct && !user.is_disabled && user.oidc.is_none()) {
+            let recovery_codes = match self.check_second_factor(&user, request).await? {
+                NextStep::Session { recovery_codes } => recovery_codes,
+                NextStep::Setup(totp) => {
+                    client.audit.set_action("BeginTotp");
+                    return Ok(NewSession {
+                        totp_secret: totp.secret,
+                        totp_uri: totp.uri,
+                        ..NewSession::default()
+                    });
+                }
+            };
             let (session, response) = client.new_session(PASSWORD_SESSION_LIFETIME_MS);
             if self.0.editor.start_password_session(&user, &session).await.map_err(edit_status)? {
                 client.audit.set_user(&user.id, &user.name);
                 client.audit.add_resource("session", session.id());
-                return Ok(response);
+                return Ok(NewSession { recovery_codes, ..response });
             }
         }
         Err(Status::unauthenticated("the name or password is wrong, or the user is disabled"))

@@ -212,6 +212,7 @@ pub(super) fn key_pair(stored: Stored<KeyPairRecord>, fingerprint: String) -> v1
         public_key: record.public_key,
         tags: record.tags.into_iter().collect(),
         fingerprint,
+        created_by: record.stamp.updated_by,
         created_unix_ms: to_i64(record.stamp.created_unix_ms),
     }
 }

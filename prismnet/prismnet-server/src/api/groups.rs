@@ -5,9 +5,10 @@ use photon_records::Listed;
 use photon_runtime::Action;
 use prismnet_proto::v1::{
     AddRulesRequest, AddRulesResponse, CreateSecurityGroupRequest, DeleteRuleRequest, DeleteRuleResponse,
-    DeleteSecurityGroupRequest, DeleteSecurityGroupResponse, GetRuleRequest, GetSecurityGroupRequest,
-    ListRulesRequest, ListRulesResponse, ListSecurityGroupsRequest, ListSecurityGroupsResponse, Rule,
-    SecurityGroup, UpdateSecurityGroupRequest, security_groups_server::SecurityGroups,
+    DeleteSecurityGroupRequest, DeleteSecurityGroupResponse, Direction, GetRuleRequest,
+    GetSecurityGroupRequest, ListRulesRequest, ListRulesResponse, ListSecurityGroupsRequest,
+    ListSecurityGroupsResponse, Rule, SecurityGroup, UpdateSecurityGroupRequest,
+    security_groups_server::SecurityGroups,
 };
 use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
@@ -22,6 +23,27 @@ use crate::{
         records::{GroupRecord, RuleRecord, RulesRecord},
     },
 };
+
+/// Adds a rule to the audit entry, such as `tcp:5432 from 10.0.0.0/8`.
+fn audit_rule(rule: &Rule) {
+    let protocol = match rule.protocol {
+        None => "any".to_owned(),
+        Some(1 | 58) => "icmp".to_owned(),
+        Some(6) => "tcp".to_owned(),
+        Some(17) => "udp".to_owned(),
+        Some(number) => number.to_string(),
+    };
+    let ports = match (rule.port_range_min, rule.port_range_max) {
+        (Some(first), Some(last)) if first != last => format!(":{first}-{last}"),
+        (Some(first), _) => format!(":{first}"),
+        (None, _) => String::new(),
+    };
+    let direction = if rule.direction() == Direction::Egress { "to" } else { "from" };
+    let peers = [&rule.remote_ip_prefix, &rule.remote_group_id, &rule.remote_address_group_id];
+    let peer = peers.into_iter().find(|peer| !peer.is_empty()).map_or("anywhere", String::as_str);
+    photon_runtime::audit::current()
+        .add_resource("traffic", &format!("{protocol}{ports} {direction} {peer}"));
+}
 
 /// Decodes a record of rules, taking the group's ID from its key.
 fn decode_rules(entry: &Record) -> Result<Vec<Rule>, StoreError> {
@@ -160,7 +182,9 @@ impl SecurityGroups for Api {
         let change = AddRules { group, rules: &rules };
         let (created, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         let rule = |(id, record)| wire::rule(group, Stored { project: project.clone(), id, version, record });
-        Ok(Response::new(AddRulesResponse { rules: created.into_iter().map(rule).collect() }))
+        let rules: Vec<_> = created.into_iter().map(rule).collect();
+        rules.iter().for_each(audit_rule);
+        Ok(Response::new(AddRulesResponse { rules }))
     }
 
     async fn get_rule(&self, request: Request<GetRuleRequest>) -> Result<Response<Rule>, Status> {
@@ -198,7 +222,10 @@ impl SecurityGroups for Api {
     ) -> Result<Response<DeleteRuleResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteRuleRequest { project, rule } = request.into_inner();
-        let (group, Stored { project, id, .. }) = self.find_rule(&caller, &project, &rule).await?;
+        let (group, stored) = self.find_rule(&caller, &project, &rule).await?;
+        let project = stored.project.clone();
+        let id = stored.id;
+        audit_rule(&wire::rule(group, stored));
         let ((), version) = self.editor.edit(&project, &caller.author(), &DeleteRule { group, id }).await?;
         Ok(Response::new(DeleteRuleResponse { version: version.0 }))
     }

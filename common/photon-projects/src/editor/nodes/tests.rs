@@ -131,8 +131,10 @@ async fn expired_token_is_pruned_after_many_valid_ones() {
         uses: 1,
         expires_unix_ms: unix_ms() + millis(HOUR),
         voter: false,
+        owner: None,
     };
-    let expired = JoinTokenRecord { created_unix_ms: 0, uses: 1, expires_unix_ms: 1, voter: false };
+    let expired =
+        JoinTokenRecord { created_unix_ms: 0, uses: 1, expires_unix_ms: 1, voter: false, owner: None };
     let mut change = Change::default();
     for index in 0..PRUNE_BATCH_MAX {
         change.create(records::join_token(&format!("a{index}")), &valid).unwrap();
@@ -151,7 +153,8 @@ async fn expired_token_is_pruned_after_many_valid_ones() {
 async fn token_from_the_future_is_refused() {
     let (_dir, editor) = editor().await;
     let created_unix_ms = unix_ms() + 2 * millis(HOUR);
-    let token = JoinTokenRecord { created_unix_ms, uses: 1, expires_unix_ms: u64::MAX, voter: false };
+    let token =
+        JoinTokenRecord { created_unix_ms, uses: 1, expires_unix_ms: u64::MAX, voter: false, owner: None };
     let mut change = Change::default();
     change.create(records::join_token("a"), &token).unwrap();
     editor.0.commit(change.into()).await.unwrap();

@@ -1,5 +1,8 @@
 //! Tests of users, sessions and expiring tokens, as a service's cache resolves them.
 
+mod identities;
+mod ownership;
+
 use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 
 use metadata_store::{EmbeddedStore, MetadataStore};
@@ -8,7 +11,7 @@ use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 use super::*;
-use crate::{Grant, NAMESPACE, Projects, TokenRecord};
+use crate::{Grant, NAMESPACE, Projects, TokenRecord, users::OidcIdentity};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const HOUR_MS: u64 = 3_600_000;

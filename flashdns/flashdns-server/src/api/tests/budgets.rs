@@ -130,6 +130,7 @@ async fn project_gets_a_quarter_of_the_transfers_and_updates() {
         update: true,
         names: Vec::new(),
         types: Vec::new(),
+        ownership: None,
     };
     let _stalled = primary.editor.lock_zone(&zone_a.name()).await;
     let mut updates: Vec<_> = (0..32)

@@ -30,6 +30,7 @@ fn key(is_viewers: bool) -> Bytes {
         created_unix_ms: 0,
         reader: is_viewers.then(|| "vic".to_owned()),
         scope: None,
+        ownership: None,
         is_viewers,
     };
     metadata_store::encode(&key).unwrap()

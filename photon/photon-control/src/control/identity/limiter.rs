@@ -23,6 +23,8 @@ pub(super) enum Key {
     NameFromNetwork(String, IpAddr),
     /// The ID of a user who confirms the password in a session.
     Confirmation(String),
+    /// The ID of a user who gives a one-time code. Codes are short, and this needs the password or a session.
+    OneTimeCode(String),
 }
 
 impl Key {
@@ -44,6 +46,7 @@ impl Key {
         match self {
             Self::Network(_) | Self::Name(_) => 30,
             Self::NameFromNetwork(..) | Self::Confirmation(_) => 5,
+            Self::OneTimeCode(_) => 10,
         }
     }
 
@@ -52,6 +55,7 @@ impl Key {
         match self {
             Self::Network(_) | Self::Name(_) => Duration::from_secs(10),
             Self::NameFromNetwork(..) | Self::Confirmation(_) => Duration::from_secs(60),
+            Self::OneTimeCode(_) => Duration::from_secs(600),
         }
     }
 }

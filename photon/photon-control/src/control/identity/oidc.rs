@@ -22,7 +22,9 @@ use tokio::{sync::Mutex, time::Instant};
 use tonic::Status;
 
 use super::{
-    Client, Identity, edit_status,
+    Client, Identity,
+    claims::Claims,
+    edit_status,
     http::{self, ProviderClient},
     limiter::Key,
     provider::{Provider, internal},
@@ -183,16 +185,12 @@ impl Identity {
         let provider = self.provider().await?.ok_or_else(no_provider)?;
         let ticket = self.open_ticket(&provider, request)?;
         let (subject, claims) = self.redeem(&provider, ticket, &request.code).await?;
-        let name = choose_name(&claims, &provider.name_claim);
-        client.audit.set_user("", name);
         client.audit.add_resource("subject", &subject);
         let identity = OidcIdentity::new(&provider.issuer, subject);
-        let groups = groups(&claims[&provider.groups_claim]);
-        let is_name_reserved = self.0.operators.is_operator_name(name.trim());
+        let mut person = claims.person(&provider.name_claim, &provider.groups_claim);
+        person.is_name_reserved = self.0.operators.is_operator_name(person.name.trim());
         let (session, response) = client.new_session(SESSION_LIFETIME_MS);
-        let user =
-            self.0.editor.start_oidc_session(&identity, name, is_name_reserved, &groups, &session).await;
-        let user = user.map_err(edit_status)?;
+        let user = self.0.editor.log_in_identity(&identity, &person, &session).await.map_err(edit_status)?;
         if let Some(user) = &user {
             client.audit.set_user(&user.id, &user.name);
         }
@@ -204,11 +202,7 @@ impl Identity {
             Some(user) if user.is_disabled => {
                 Err(Status::permission_denied(format!("{} is disabled", user.name)))
             }
-            _ => Err(Status::permission_denied(format!(
-                "none of your groups has a role in this cloud; the claim {:?} lists {} of them",
-                provider.groups_claim,
-                groups.len()
-            ))),
+            _ => Err(Status::permission_denied(claims.explain_refusal(&provider.groups_claim))),
         }
     }
 
@@ -231,7 +225,7 @@ impl Identity {
         provider: &Provider,
         ticket: Ticket,
         code: &str,
-    ) -> Result<(String, Value), Status> {
+    ) -> Result<(String, Claims), Status> {
         // The cached keys could predate a rotation.
         let discovery = discover(provider).await?;
         let redirect = parse_redirect(&ticket.redirect_uri)?;
@@ -243,26 +237,31 @@ impl Identity {
         let tokens = tokens.map_err(|error| refusal("did not accept the code", &error))?;
         let id_token =
             tokens.id_token().ok_or_else(|| Status::unauthenticated("the provider sent no ID token"))?;
+        let mut claims = Claims(payload(&id_token.to_string()));
+        // Further audiences are harmless if the token was issued to this client (OpenID Connect Core §3.1.3.7).
+        let is_own = claims.get("azp") == provider.client_id.as_str();
+        let verifier = party.id_token_verifier().set_other_audience_verifier_fn(move |_audience| is_own);
         let subject = id_token
-            .claims(&party.id_token_verifier(), &Nonce::new(ticket.nonce))
+            .claims(&verifier, &Nonce::new(ticket.nonce))
             .map(|claims| claims.subject().clone())
             .map_err(|error| refusal("sent an invalid ID token", &error))?;
-        let mut claims = payload(&id_token.to_string());
         // Providers may return these claims only from the UserInfo endpoint (OpenID Connect Core §5.4).
-        let is_complete =
-            claims.contains_key(&provider.groups_claim) && claims.contains_key(&provider.name_claim);
-        if !is_complete
+        let has = |claim: &str| !claims.get(claim).is_null();
+        let is_sufficient = has(&provider.groups_claim) && has(&provider.name_claim);
+        if !(is_sufficient && has("email") && has("email_verified"))
             && let Ok(request) = party.user_info(tokens.access_token().clone(), Some(subject.clone()))
         {
-            let user_info: UserInfoClaims<OtherClaims, CoreGenderClaim> = request
-                .request_async(&discovery.http)
-                .await
-                .map_err(|error| refusal("sent invalid user information", &error))?;
-            if let Value::Object(user_info) = serde_json::to_value(user_info).map_err(internal)? {
-                claims = user_info.into_iter().chain(claims).collect();
+            let response: Result<UserInfoClaims<OtherClaims, CoreGenderClaim>, _> =
+                request.request_async(&discovery.http).await;
+            match response {
+                Ok(user_info) => claims.add(serde_json::to_value(user_info).map_err(internal)?),
+                Err(error) if is_sufficient => {
+                    tracing::debug!(error = describe(&error), "no user information")
+                }
+                Err(error) => return Err(refusal("sent invalid user information", &error)),
             }
         }
-        Ok((subject.to_string(), claims.into()))
+        Ok((subject.to_string(), claims))
     }
 }
 
@@ -278,23 +277,10 @@ fn ticket_purpose(provider: &Provider) -> String {
     format!("OIDC login at {}", provider.issuer)
 }
 
-/// Returns all claims of a JWT that has been verified, including those that the library does not model.
+/// Returns all claims of a JWT, including those that the library does not model. It verifies nothing.
 fn payload(jwt: &str) -> Map<String, Value> {
     let json = jwt.split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
     json.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
-}
-
-/// Picks a new user's name. An address that the provider calls unverified may be another person's.
-fn choose_name<'a>(claims: &'a Value, name_claim: &str) -> &'a str {
-    let is_unverified = name_claim == "email" && claims["email_verified"] == false;
-    let candidates = [(!is_unverified).then_some(name_claim), Some("preferred_username"), Some("sub")];
-    candidates.into_iter().flatten().find_map(|claim| claims[claim].as_str()).unwrap_or_default()
-}
-
-/// Reads a claim that is a list of groups, or a single one.
-fn groups(claim: &Value) -> Vec<String> {
-    let values = claim.as_array().map_or_else(|| std::slice::from_ref(claim), Vec::as_slice);
-    values.iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 fn no_provider() -> Status {
@@ -312,32 +298,4 @@ fn describe(error: &(dyn std::error::Error + 'static)) -> String {
         .filter(|character| !character.is_control())
         .take(ERROR_CHARS_MAX)
         .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn unverified_email_is_not_a_name() {
-        for (claims, expected) in [
-            (json!({"sub": "7", "email": "a@b"}), "a@b"),
-            (
-                json!({"sub": "7", "email": "a@b", "email_verified": false, "preferred_username": "ada"}),
-                "ada",
-            ),
-            (json!({"sub": "7", "email": 3}), "7"),
-        ] {
-            assert_eq!(choose_name(&claims, "email"), expected);
-        }
-    }
-
-    #[test]
-    fn groups_claim_is_a_list_or_one_name() {
-        assert_eq!(groups(&json!(["ops", 3, "dev"])), ["ops", "dev"]);
-        assert_eq!(groups(&json!("ops, dev")), ["ops, dev"]);
-        assert!(groups(&json!({"ops": true})).is_empty());
-    }
 }
