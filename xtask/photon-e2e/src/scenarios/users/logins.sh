@@ -25,7 +25,7 @@ by ada net create front
 refused 'may not write' by ada net create front --project blog
 refused 'no role in the selected project' by ada net list --project vault
 prints '[]' by ada -o json net list --project blog
-for command in 'user list' 'token list' 'role grant operator --user ada@example.org' 'session list --user olga'; do
+for command in 'user list' 'token list --join' 'role grant operator --user ada@example.org' 'session list --user olga'; do
     read -ra words <<< "$command"
     refused 'may ' by ada "${words[@]}"
 done

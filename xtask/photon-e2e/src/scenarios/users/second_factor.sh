@@ -1,0 +1,55 @@
+#!/bin/bash
+# A user sets up an authenticator, and an operator requires and resets it.
+# shellcheck source=/dev/null
+. "$(dirname "$0")/common.sh"
+
+# code_of SECRET STEPS_AHEAD: RFC 6238, independently of the server's implementation.
+code_of() {
+    local key digest
+    key=$(base32 -d <<< "$1" | basenc --base16)
+    digest=$(printf '%016X' $((EPOCHSECONDS / 30 + $2)) | basenc -d --base16 | openssl mac -digest SHA1 -macopt "hexkey:$key" HMAC)
+    printf '%06d\n' $(((0x${digest:$((0x${digest: -1} * 2)):8} & 0x7fffffff) % 1000000))
+}
+secret() { grep -oP 'secret=\K\w+' setup.log; }
+# set_up COMMAND...: answers with the password, and then with the first code of the secret that it prints.
+set_up() {
+    : > setup.log
+    { cat ada.password && eventually secret && code_of "$(secret)" 0; } | "$@" >> setup.log 2>&1
+    mapfile -t recovery_codes < <(grep -xE '\w{8}-\w{8}' setup.log)
+    ((${#recovery_codes[@]} == 10))
+}
+log_in_with() { { cat ada.password && echo "$1"; } | log_in laptop ada; }
+
+up
+create_user ada
+photon role grant editor --user ada
+for context in ada laptop; do log_in $context ada < ada.password; done
+
+set_up by ada user totp enable
+has_ended laptop
+prints 'password, TOTP' photon user list
+refused 'code' log_in laptop ada < ada.password
+prints 'code required' from pc https://192.168.1.10:7280/login/LogIn \
+    --json "{\"user\": \"ada\", \"password\": \"$(cat ada.password)\", \"begins_totp\": true}"
+for code in "$(code_of "$(secret)" 1)" "${recovery_codes[0]}"; do
+    log_in_with "$code"
+    refused 'code is wrong or was used' log_in_with "$code"
+done
+fails grep -rF -e "$(secret)" -e "${recovery_codes[0]}" n1
+by ada user totp disable <<< "${recovery_codes[1]}"
+log_in laptop ada < ada.password
+
+photon user totp require --all
+has_ended laptop
+refused 'code' log_in laptop ada < ada.password
+set_up log_in laptop ada
+by laptop net list
+refused 'may not' by laptop user totp reset ada
+
+photon user totp require --all --off
+photon user totp require ada
+photon user totp reset ada
+has_ended laptop
+refused 'code is wrong' log_in_with "${recovery_codes[0]}"
+set_up log_in laptop ada
+all_records_are_declared n1
