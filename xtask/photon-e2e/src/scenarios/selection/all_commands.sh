@@ -23,24 +23,39 @@ call() {
     eval "${*:2} $command"
 }
 
+# The reads that show the effects of a command, by its first two words or else its first.
 declare -A lists=(
-    [dns]='dns zone list,dns domain list,dns key list default.test,dns secondary list default.test,dns dnssec show default.test'
-    [storage]='storage usage,storage key list,storage webhook list,storage event list,storage replication status,
-        storage object list default-data,storage policy show default-data'
-    [lb]='lb list,lb listener list,lb pool list,lb certificate list,lb member list web,lb policy list front,lb access list front'
-    [net]='net list,net subnet list,net port list,net group show web,net address-group list,net router list,net floating-ip list'
-    [vm]='vm list,vm volume list,vm snapshot list,vm template list,vm key list,vm group list,vm backup list,lb list'
+    [dns]='dns zone list'
+    [dns key]='dns key list default.test'
+    [dns secondary]='dns secondary list default.test'
+    [dns dnssec]='dns dnssec show default.test'
+    [storage]='storage bucket list,storage object list default-data'
+    [storage quota]='storage usage'
+    [storage policy]='storage usage,storage policy show default-data'
+    [lb]='lb list,lb listener list'
+    [lb member]='lb member list web'
+    [lb policy]='lb policy list front'
+    [lb access]='lb access list front'
+    [net]='net list,net port list'
+    [net group]='net group show web'
+    [vm]='vm list'
+    [vm forward]='lb list'
     [image]='image list'
-    [restore]='storage usage'
+    [restore]='storage bucket list'
     [token]='token list'
-    [role]='role list'
 )
+for prefix in 'dns domain' 'storage '{key,webhook,event,replication} 'lb '{pool,certificate} 'net '{subnet,address-group,router,floating-ip}; do
+    lists[$prefix]="$prefix list"
+done
+for prefix in 'vm '{volume,snapshot,template,key,group,backup}; do lists[$prefix]="vm list,$prefix list"; done
+
 # The resources of `default` that $command could reach, without the fields that change by themselves.
 state() {
-    local list words group
-    IFS=, read -rd '' -a group <<< "${lists[${command%% *}]:-role list}" || true
+    local list words group service resource
+    read -r service resource _ <<< "$command"
+    IFS=, read -ra group <<< "${lists[$service $resource]:-${lists[$service]:-role list}}"
     for list in "${group[@]}"; do
-        read -rd '' -a words <<< "$list" || true
+        read -ra words <<< "$list"
         photon --project default -o json "${words[@]}" 2> /dev/null || echo "\"exit code $?\""
     done | jq 'walk(if type == "object" then
         del(.last_used_unix_ms, .lag_s, .lag_ms, .error, .query_error, .problems, .pending_objects, .next_unix_ms) else . end)
@@ -59,7 +74,10 @@ run_for_operator() {
     for project in crew robots; do call $project photon --project $project; done
 }
 run_for_absent() {
-    for caller in operator user token stray_token; do run=on_terminal call default refused "'there is no'" $caller; done
+    local run=on_terminal refusal='there is no'
+    call default refused "'$refusal'" operator
+    [[ $command != 'vm orphan'* ]] || refusal='may not'
+    for caller in user token stray_token; do call default refused "'$refusal'" $caller; done
 }
 run_for_once() {
     call ops operator
