@@ -120,6 +120,7 @@ test("disabling a user lists and suspends the credentials, and a handover keeps 
   const [token] = await user.act("Create token", { Name: "ci", Role: "editor" });
   await user.row(/^\s*ci.*shop\s*ed/).waitFor();
   await user.row(/deploy.*no owner/).waitFor();
+  assert.equal(await user.row("deploy").getByRole("button").count(), 0);
   await user.go("Storage", "Access keys");
   await user.act("Create access key", { Comment: "<b>uploads" });
   await user.go("DNS");
@@ -135,7 +136,9 @@ test("disabling a user lists and suspends the credentials, and a handover keeps 
   await admin.go("Users", "ed");
   await admin.open("Disable");
   for (const text of [/^ci$/, "<b>uploads", "certbot", "laptop in project shop"]) await admin.dialog.getByText(text).waitFor();
+  await admin.dialog.getByRole("button", { name: "Kind" }).click();
   await admin.audit("disable-user");
+  assert.equal(await admin.page.locator(".task").count(), 0, "sorting has submitted the form");
   await admin.submit();
   await eventually(async () => assert.equal(await admin.dialog.locator(".badge", { hasText: "suspended" }).count(), 3));
   await admin.audit("suspended-credentials");

@@ -162,11 +162,18 @@ test("a resource with a fault has no green badge", async () => {
   await editResponses(user, "ListDisks", ({ disks }) => (disks[0].failure = "read-only file system"));
   await user.go("Storage", "Disks");
   await user.seesBadge("not writable", "bad");
+  await user.audit("disks");
+
+  await editResponses(user, "Diagnose", ({ processes }) => (processes[0].reason = "its records are stale"));
+  await user.go("Overview", "Services");
+  await user.seesBadge("degraded", "warn");
+  await user.audit("services");
 
   photon("dns zone create signed.test");
   await editResponses(user, "GetDnssec", (status) => Object.assign(status, { state: "signed", problem: "signatures expired" }));
   await user.go("DNS", "signed.test.", "DNSSEC");
   await user.seesBadge("signed, failing", "bad");
+  await user.audit("dnssec");
 
   const certificate = { name: "site", not_after_unix_ms: 2 * Date.now(), acme: { dns_names: [], failure: "the CA refused" } };
   await editResponses(user, "ListCertificates", ({ certificates }) => certificates.push(certificate));

@@ -170,8 +170,8 @@ const AccessKeys = () =>
       Owner: ownerOf,
       Expires: ({ scope }) => time(scope?.expires_unix_ms) || "never",
     },
-    rowActions: ({ id, owner }) => [
-      handOver(id, owner),
+    rowActions: ({ id, project_name, owner }) => [
+      handOver(id, project_name, owner),
       deletion(id, photon("storage key delete", [id]), () => storage.call("AccessKeys/DeleteAccessKey", { id }), {
         text: "Applications and presigned URLs that use it stop working.",
       }),

@@ -101,8 +101,8 @@ function deleteUser(user) {
 const stateBadge = ({ is_disabled }) => (is_disabled ? badge("disabled", "bad") : badge("enabled", "good"));
 
 /** @param {Cloud.User} user */
-function loginMethod({ issuer, invited_email }) {
-  if (invited_email) return badge("invited", "neutral", invited_email);
+function loginMethod({ name, issuer, invited_email }) {
+  if (invited_email) return badge("invited", "neutral", invited_email === name ? "" : invited_email);
   return issuer ? "single sign-on" : "password";
 }
 
@@ -116,7 +116,7 @@ const userTable = ([rows, factors]) =>
       Name: (row) => link(nameOf(row), "users/user", { id: row.id }),
       State: stateBadge,
       Login: loginMethod,
-      "Second factor": (row) => !row.issuer && factorState(factors, row),
+      TOTP: (row) => !row.issuer && factorState(factors, row),
       Roles: (row) => row.roles.map(describeRole).join(", "),
       "Last login": (row) => time(row.last_login_unix_ms),
     },

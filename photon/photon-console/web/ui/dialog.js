@@ -66,8 +66,6 @@ export function Dialog({ action, onClose }) {
   const fixes = inProject(project, () => permitted((error && action.fixes?.(error.message)) || []));
   const form = html`<form noValidate onSubmit=${submit}
     onInput=${(/** @type {FormEvent} */ event) => setValues(readValues(event.currentTarget, fields))}>
-    ${action.text && html`<p>${action.text}</p>`}
-    ${action.details}
     ${group(false)}
     ${shown.some((field) => field.advanced) && html`<details><summary>More options</summary>${group(true)}</details>`}
     ${copyable("Equivalent command", command)}
@@ -79,9 +77,11 @@ export function Dialog({ action, onClose }) {
       <button type="submit" class="primary ${action.danger && "danger"}" aria-disabled=${Boolean(task)}>${label}</button>
     </footer>
   </form>`;
+  // Within the form, the buttons of a table among the details would submit it.
+  const question = html`<div class="stack">${action.text && html`<p>${action.text}</p>`}${action.details}${form}</div>`;
   return html`<dialog ref=${dialog} aria-labelledby="${idPrefix}-dialog-title" onClose=${dismiss}>
     <h2 id="${idPrefix}-dialog-title">${title}</h2>
-    ${result ? html`<div class="stack" role="status">${result}<footer><button onClick=${close}>Close</button></footer></div>` : form}
+    ${result ? html`<div class="stack" role="status">${result}<footer><button onClick=${close}>Close</button></footer></div>` : question}
   </dialog>
   ${fix && html`<${Dialog} action=${fix} onClose=${() => setFix(undefined)} />`}`;
 }

@@ -3,6 +3,7 @@
 import { dns, nameOf } from "../../lib/api.js";
 import { photon } from "../../lib/command.js";
 import { date, words } from "../../lib/format.js";
+import { state } from "../../lib/state.js";
 import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
 import { live } from "../../ui/live.js";
@@ -108,10 +109,10 @@ function dnssecActions(zone, status) {
 }
 
 /** @param {Dns.Dnssec} status */
-function dnssecState({ state, problem, action }) {
-  if (problem) return badge(`${state}, failing`, "bad");
-  if (action) return badge(`${state}, waiting for the parent`, "warn");
-  return badge(state, state === "signed" ? "good" : "neutral");
+function dnssecState({ state: word, problem, action }) {
+  if (problem) return badge(`${word}, failing`, "bad");
+  if (action) return badge(`${word}, waiting for the parent`, "warn");
+  return badge(word, word === "signed" ? "good" : "neutral");
 }
 
 /** @param {string} zone */
@@ -219,7 +220,7 @@ export const tsigKeys = (zone) =>
       Owner: ownerOf,
     },
     rowActions: ({ name, owner }) => [
-      handOver(name, owner),
+      handOver(name, state.owner, owner),
       deletion(name, photon("dns key delete", [zone, name]), () => dns.call("ZoneSettings/DeleteTsigKey", { zone, name })),
     ],
   });

@@ -52,16 +52,16 @@ function expiry({ expires_unix_ms }) {
 /** @type {(token: Cloud.TokenDetails, project: string) => Actions} */
 function tokenActions({ name, project_id, owner }, project) {
   const subject = project ? `${name} in project ${project}` : name;
-  const isOwn = owner?.state === "active" && owner.user_id === state.user?.id;
+  const memberRole = owner?.user_id === state.user?.id ? "viewer" : undefined;
   return [
-    project && handOver(subject, owner),
+    project && handOver(subject, project, owner),
     deletion(
       subject,
       photon("token revoke", [name], { project }),
       () => cloud.call("Tokens/RevokeToken", { name, project: project_id || undefined }),
       {
         label: "Revoke",
-        role: isOwn ? "viewer" : undefined,
+        role: owner && owner.state !== "handed_over" ? memberRole : "operator",
         text: "Its sessions end within seconds. Access keys created with it remain valid.",
       },
     ),

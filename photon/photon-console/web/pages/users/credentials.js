@@ -21,8 +21,8 @@ export function ownerOf({ owner }) {
   return [owner.user, " ", owner.state !== "active" && stateBadge(owner.state)];
 }
 
-/** @type {(subject: string, owner?: Cloud.CredentialOwner) => Action | undefined} */
-export function handOver(subject, owner) {
+/** @type {(subject: string, project: string, owner?: Cloud.CredentialOwner) => Action | undefined} */
+export function handOver(subject, project, owner) {
   if (!owner || owner.state === "handed_over") return undefined;
   return {
     label: "Hand over",
@@ -30,7 +30,7 @@ export function handOver(subject, owner) {
     role: "operator",
     isBulk: true,
     text: `It then belongs to its project, and no longer depends on ${owner.user}. ${HANDOVER_WARNING}`,
-    command: () => photon("user hand-over", [owner.user, owner.credential_id]),
+    command: () => photon("user hand-over", [owner.user, owner.credential_id], { project }),
     run: () => cloud.call("Credentials/HandOverCredentials", { user: owner.user_id, credentials: [owner.credential_id] }),
   };
 }
@@ -45,7 +45,7 @@ const COLUMNS = {
 /** @type {(user: Cloud.User, credential: Cloud.Credential) => Actions} */
 function credentialActions(user, { id, kind, name, project_name, state }) {
   const subject = project_name ? `${kind} ${name} in project ${project_name}` : `${kind} ${name}`;
-  return [handOver(subject, { user: user.name, user_id: user.id, credential_id: id, state })];
+  return [handOver(subject, project_name, { user: user.name, user_id: user.id, credential_id: id, state })];
 }
 
 /** @param {Cloud.Credential[]} keys */
