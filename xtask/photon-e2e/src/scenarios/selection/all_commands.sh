@@ -42,6 +42,7 @@ declare -A lists=(
     [vm forward]='lb list'
     [image]='image list'
     [restore]='storage bucket list'
+    [user hand-over]='token list'
     [token]='token list'
 )
 for prefix in 'dns domain' 'storage '{key,webhook,event,replication} 'lb '{pool,certificate} 'net '{subnet,address-group,router,floating-ip}; do
@@ -66,6 +67,12 @@ run_for_all() {
     call ops operator
     call crew user
     call robots token
+}
+run_for_users() {
+    call ops operator
+    call crew user
+    call robots fails token
+    call robots photon --project robots
 }
 run_for_operator() {
     call ops operator
@@ -132,7 +139,7 @@ while IFS=': ' read -ru 3 callers command; do
     fi
     state > before
     "run_for_$callers"
-    if [[ $callers == all || $callers == operator ]]; then
+    if [[ $callers == @(all|users|operator) ]]; then
         # A restore uses the node's files, and no token.
         [[ $command == restore* ]] || call default fails stray_token
         if [[ $command =~ \$(zone|bucket|key|token|domain|\(first) ]]; then
@@ -142,7 +149,7 @@ while IFS=': ' read -ru 3 callers command; do
     fi
     state > after
     diff before after >&2
-    if [[ $callers == all || $callers == operator ]]; then call default photon --project default; fi
+    if [[ $callers == @(all|users|operator) ]]; then call default photon --project default; fi
     count=$((count + 1))
 done 3< <(grep '^[a-z]' "$(dirname "$0")/commands.txt")
 echo "$count commands left the unselected project unchanged" > notes

@@ -59,7 +59,8 @@ prints 'granted shop.example to project store' cat user.txt
 prints 'n1 is back in service' cat user.txt
 prints 'deleted project store' cat user.txt
 [[ $(grep ^exit user.txt | xargs) == 'exit 4 exit 3 exit 3 exit 3 exit 3 exit 3 exit 64 exit 3 exit 4 exit 3' ]]
-diff user.txt root.txt
+# Only the user's token has an owner.
+diff user.txt <(sed '/^ci /s/none$/olga/' root.txt)
 prints project=busy photon audit --project busy --action CreateProject
 prints project=store photon audit --action RenameProject --user olga
 prints role=viewer photon audit token=ci --action CreateToken --project default --user olga
