@@ -156,7 +156,7 @@ fn selection_scenario_runs_every_changing_command() {
     let rows: Vec<_> = table.lines().filter_map(|line| line.split_once(": ")).collect();
     assert_commands("add these to the scenario's selection/commands.txt", |path, command| {
         let is_covered = rows.iter().any(|(callers, line)| {
-            let needs_project = ["all", "operator", "absent"].contains(callers);
+            let needs_project = ["all", "users", "operator", "absent"].contains(callers);
             (needs_project || is_cloud_wide(path)) && format!("{line} ").starts_with(&format!("{path} "))
         });
         is_covered || command.has_subcommands() || verbs::effect(command.get_name()) == Some(Effect::Reads)

@@ -15,6 +15,7 @@ use super::{RESPONSE_BYTES_MAX, Voter, non_empty};
 use crate::{
     connect::{AuthChannel, request},
     output::{Output, Row, line, remark},
+    selection,
 };
 
 /// How long a voter may wait for three services that do not answer.
@@ -31,7 +32,7 @@ pub(crate) struct HandOver {
     /// All of the user's credentials, except for admin tokens and join tokens.
     #[arg(long, conflicts_with = "credentials")]
     all: bool,
-    /// Only credentials of this project. Default: of any project.
+    /// Only credentials of this project. Default: of the selected project, else of any.
     #[arg(long, value_name = "NAME")]
     project: Option<String>,
 }
@@ -128,7 +129,8 @@ async fn send_handover(voter: &Voter, message: HandOverCredentialsRequest) -> Re
 
 pub(super) async fn hand_over(voter: &Voter, arguments: HandOver, output: Output) -> Result<()> {
     let HandOver { user, credentials, all, project } = arguments;
-    let message = HandOverCredentialsRequest { user, credentials, all, project: project.unwrap_or_default() };
+    let project = project.or_else(selection::project).unwrap_or_default();
+    let message = HandOverCredentialsRequest { user, credentials, all, project };
     Ok(output.rows(&send_handover(voter, message).await?)?)
 }
 

@@ -163,9 +163,12 @@ impl Identity {
 
     /// Lists one user's second factor, or all if `user_id` is empty.
     pub(crate) async fn second_factors(&self, user_id: &str) -> Result<ListSecondFactorsResponse, Status> {
-        let prefix = key(user_id);
+        let records = match user_id {
+            "" => self.0.store.stream_under(SECOND_FACTORS).try_collect().await,
+            _ => self.0.store.get(&key(user_id), Version::ABSENT).await.map(Vec::from_iter),
+        };
         let mut second_factors = Vec::new();
-        for record in self.0.store.stream_under(&prefix).try_collect().await.map_err(store_status)? {
+        for record in records.map_err(store_status)? {
             let factor: SecondFactor = record.decode().map_err(store_status)?;
             second_factors.push(cloud::SecondFactor {
                 user_id: record.key[SECOND_FACTORS.len()..].to_owned(),

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Every kind of credential that a user has made ends with the user's access, on both nodes, also after a restore
-# and on ChainFire. An operator can hand it to the project.
+# Every kind of credential that a user has made ends with the user's access, on both nodes: first on ChainFire,
+# then on FlareDB and after a restore. An operator can hand it to the project.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/common.sh"
 
@@ -38,7 +38,7 @@ are_refused() {
     done
 }
 
-up
+start n1 "$PHOTON" up --data n1 --name n1 --address 192.168.1.10 --metadata chainfire
 join 2
 photon project create shop
 for user in ada olga; do create_user $user; done
@@ -55,7 +55,7 @@ by ada -o json storage key create > key.json
 by ada storage object presign data/page > url
 by ada dns key create shop.test router --update --transfer > tsig.key
 ssh-keygen -q -t ed25519 -N '' -f laptop
-by ada vm key import laptop laptop.pub
+by ada vm key import laptop.pub --name laptop
 work token
 rpc 192.168.1.10:7202 lightningstor.v1.AccessKeys/CreateAccessKey ci.token | jq '.access_key = .key.id' > tokens-key.json
 rpc 192.168.1.10:7202 lightningstor.v1.Sessions/CreateSession ci.token > session.json
@@ -65,12 +65,6 @@ photon -o json storage key create --project shop > projects-key.json
 work "${!refusals[@]}"
 prints "['None', 'ada', 'ada', 'ada']" field 'sorted(str(key["owner"]) for key in it)' storage key list --project shop
 prints ada photon dns key list shop.test
-
-export PHOTON_PASSPHRASE_FILE=$PWD/passphrase
-echo 'a passphrase for the backup' > passphrase
-mkdir repository
-photon backup target add local "$PWD/repository" --data n1
-photon backup create local --data n1
 
 photon user disable ada > disabled.log 2>&1
 for name in ci router. laptop "$(jq -r .access_key tokens-key.json)" 'user hand-over'; do prints "$name" cat disabled.log; done
@@ -84,6 +78,14 @@ s3 192.168.1.10 projects-key.json
 
 for user in ada olga; do photon user enable $user; done
 work "${!refusals[@]}"
+
+photon migrate all --yes
+export PHOTON_PASSPHRASE_FILE=$PWD/passphrase
+echo 'a passphrase for the backup' > passphrase
+mkdir repository
+photon backup target add local "$PWD/repository" --data n1
+photon backup create local --data n1
+
 photon role grant viewer --user ada --project shop
 are_refused token key update
 work url
@@ -97,8 +99,6 @@ photon restore local --data n1 --yes
 work update transfer
 are_refused token key url
 
-photon migrate run lightningstor --to chainfire
-are_refused key
 photon user hand-over ada --all
 work token key tokens_key url
 all_records_are_declared n1

@@ -35,6 +35,8 @@ for code in "$(code_of "$(secret)" 1)" "${recovery_codes[0]}"; do
     log_in_with "$code"
     refused 'code is wrong or was used' log_in_with "$code"
 done
+from pc https://192.168.1.10:7206/photon.cloud.v1.SecondFactors/ListSecondFactors --oauth2-bearer "$(session_of ada)" --json {} |
+    jq -e '.second_factors | map(.recovery_codes_left) == [9]'
 fails grep -rF -e "$(secret)" -e "${recovery_codes[0]}" n1
 by ada user totp disable <<< "${recovery_codes[1]}"
 log_in laptop ada < ada.password
