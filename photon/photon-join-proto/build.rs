@@ -5,7 +5,7 @@ use std::{env, error::Error, fs, path::PathBuf};
 use prost::Message as _;
 
 /// Messages that the control component stores as JSON, so their field names are permanent.
-const STORED_MESSAGES: [&str; 7] = [
+const STORED_MESSAGES: [&str; 8] = [
     "BackupCheck",
     "BackupResult",
     "BackupRetention",
@@ -13,6 +13,7 @@ const STORED_MESSAGES: [&str; 7] = [
     "BackupTarget",
     "BeginBackupRunRequest",
     "PutBackupScheduleRequest",
+    "Silence",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -68,6 +68,8 @@ pub mod control {
         PROVIDER = "identity/provider", Keep, Restore;
         /// The nodes that are in maintenance or being removed.
         MAINTENANCE = "maintenance/nodes", Keep, Discard;
+        /// The problems that an operator has accepted or silenced. A new host reports them again.
+        SILENCES = "problems/silences", Keep, Discard;
         /// The notification channels.
         CHANNELS = "notifications/channels", Keep, Restore;
         /// The problems that were notified.

@@ -13,7 +13,7 @@ use crate::{
     dns, doctor, image, lb, login, migrate, net, node, notify,
     outcome::report,
     output::Output,
-    pki, project, secret, status, storage, token, user, vm,
+    pki, project, secret, silence, status, storage, token, user, vm,
 };
 
 const EXAMPLES: &str = "Examples:
@@ -212,6 +212,9 @@ enum Command {
     Console,
     /// Check quorum, processes, clocks, disks, certificates, the overlay and backups, and suggest fixes.
     Doctor,
+    /// Accept a warning, or silence a problem for a time.
+    #[command(subcommand, after_help = silence::EXAMPLES)]
+    Silence(silence::Command),
     /// Show the role, health and readiness problems of every cloud process.
     #[command(after_help = STATUS_EXAMPLES)]
     Status {
@@ -311,6 +314,7 @@ impl Command {
             self,
             Command::Status { .. }
                 | Command::Doctor
+                | Command::Silence(_)
                 | Command::Console
                 | Command::Dns(_)
                 | Command::Storage(_)
@@ -354,6 +358,9 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         }
         Command::Console => block_on(console::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
         Command::Doctor => block_on(doctor::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
+        Command::Silence(command) => {
+            block_on(silence::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
+        }
         Command::Status { wait_s, processes } => {
             let wait = Duration::from_secs(wait_s);
             block_on(status::run(cli.context.as_deref(), cli.output, cli.timeout_s, wait, processes))

@@ -7,7 +7,10 @@ mod overlay;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use photon_cluster::{cloud::Problem, problems::is_error};
+use photon_cluster::{
+    cloud::{ListProblemsResponse, Problem},
+    problems::is_error,
+};
 use serde::Serialize;
 
 use crate::{
@@ -71,19 +74,28 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -
     let (processes, listed) =
         tokio::join!(status::probe_cloud(&prober, &context), status::fetch_problems(&voters, true));
     let processes = processes?;
-    let mut problems = match listed {
-        Some(listed) => listed.problems,
+    let ListProblemsResponse { mut problems, silenced, hidden_ids, .. } = match listed {
+        Some(listed) => listed,
         None => {
             remark("No voter supplied the cloud's list of problems, so the checks run on this host.");
-            prober.check(&processes).await
+            ListProblemsResponse { problems: prober.check(&processes).await, ..Default::default() }
         }
     };
     if !problems.iter().any(is_error) && !processes.iter().all(|row| row.is_ready()) {
         // The voters reach a process that this host does not.
-        problems.extend(prober.check(&processes).await.into_iter().filter(is_error));
+        problems.extend(
+            prober
+                .check(&processes)
+                .await
+                .into_iter()
+                .filter(|problem| is_error(problem) && !hidden_ids.contains(&problem.id)),
+        );
     }
     if !failover::is_forwarded(&context) {
-        problems.extend(overlay::probe(&credentials, &processes, timeout).await);
+        let is_shown = |problem: &Problem| {
+            !hidden_ids.contains(&format!("{}/prismnet/{}", problem.kind, problem.subject))
+        };
+        problems.extend(overlay::probe(&credentials, &processes, timeout).await.into_iter().filter(is_shown));
     }
     problems.sort_by_key(|problem| !is_error(problem));
 
@@ -92,7 +104,13 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -
     if output == Output::Json || !findings.is_empty() {
         output.rows(&findings)?;
     }
+    if !silenced.is_empty() {
+        let names: Vec<_> =
+            silenced.iter().map(|problem| format!("{} {}", problem.severity, problem.id)).collect();
+        remark(&format!("Silenced: {}; see: photon silence list", names.join(", ")));
+    }
     ensure!(errors == 0, "{errors} of {} findings are errors", findings.len());
-    remark("No errors. `photon storage doctor` checks every object.");
+    let verdict = if silenced.iter().any(is_error) { "All errors are silenced" } else { "No errors" };
+    remark(&format!("{verdict}. `photon storage doctor` checks every object."));
     Ok(())
 }

@@ -33,6 +33,7 @@ mod route;
 mod secret;
 mod selection;
 mod service;
+mod silence;
 mod status;
 mod storage;
 mod terminal;

@@ -50,6 +50,7 @@ const CLOUD_WIDE: &[&str] = &[
     "project rename",
     "secret",
     "session",
+    "silence",
     "status",
     "storage disk",
     "storage doctor",
@@ -113,7 +114,7 @@ fn current() -> &'static Selection {
 }
 
 pub(crate) fn is_cloud_wide(path: &str) -> bool {
-    is_under(path, CLOUD_WIDE) || is_under(path, CLOUD_WIDE_WITH_OPTION)
+    path != "user hand-over" && (is_under(path, CLOUD_WIDE) || is_under(path, CLOUD_WIDE_WITH_OPTION))
 }
 
 /// Whether the arguments turn a project's command into a cloud-wide one.

@@ -19,6 +19,8 @@ use super::problems::{
 use crate::{build_roster, credentials::NODE_KEY};
 
 const KEY: &str = photon_projects::layout::control::MAINTENANCE;
+/// Tells maintenance from an unfinished removal, which has the same kind of problem.
+pub(crate) const IN_MAINTENANCE: &str = "the node is in maintenance";
 
 /// Why a node's vote cannot be relied on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,9 +143,7 @@ pub async fn problems(store: &dyn MetadataStore, roster: &[RosterNode]) -> Resul
     let absences = Absences::read(store).await?;
     let problem = |RosterNode { name, keys, .. }: &RosterNode| {
         let (message, fix) = match keys.iter().find_map(|key| absences.nodes.get(key))? {
-            Absence::Maintenance => {
-                ("the node is in maintenance", format!("photon node maintenance {name} --cancel"))
-            }
+            Absence::Maintenance => (IN_MAINTENANCE, format!("photon node maintenance {name} --cancel")),
             Absence::Removal => ("the node's removal has not finished", format!("photon node remove {name}")),
         };
         Some(warning("maintenance", name, message, &fix))

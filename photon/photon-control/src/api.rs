@@ -18,6 +18,7 @@ mod roles;
 mod second_factors;
 mod secrets;
 mod sessions;
+mod silences;
 mod single_sign_on;
 mod tokens;
 mod users;
@@ -36,9 +37,9 @@ use photon_join_proto::{
         nodes_server::NodesServer, notifications_server::NotificationsServer,
         problems_server::ProblemsServer, project_deletions_server::ProjectDeletionsServer,
         projects_server::ProjectsServer, second_factors_server::SecondFactorsServer,
-        secrets_server::SecretsServer, single_sign_on_server::SingleSignOnServer,
-        token_lifetimes_server::TokenLifetimesServer, tokens_server::TokensServer,
-        user_sessions_server::UserSessionsServer, users_server::UsersServer,
+        secrets_server::SecretsServer, silences_server::SilencesServer,
+        single_sign_on_server::SingleSignOnServer, token_lifetimes_server::TokenLifetimesServer,
+        tokens_server::TokensServer, user_sessions_server::UserSessionsServer, users_server::UsersServer,
     },
 };
 use photon_projects::{EditError, Editor, Projects};
@@ -154,6 +155,7 @@ impl Api {
             .service(IdentitiesServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(MembersServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(SecondFactorsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(SilencesServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(self.logins())
             .service(NodesServer::new(self).max_decoding_message_size(request_bytes_max))
     }

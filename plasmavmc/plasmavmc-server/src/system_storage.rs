@@ -79,7 +79,11 @@ async fn reconcile(mut client: SystemStorageClient<Channel>, account: ImagesAcco
                     status.code(),
                     status.message()
                 ),
-                UPGRADE_FIX,
+                if status.code() == tonic::Code::Unimplemented {
+                    UPGRADE_FIX
+                } else {
+                    "photon logs lightningstor"
+                },
             ),
         }
         next_tick(interval).await;

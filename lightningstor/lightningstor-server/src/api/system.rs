@@ -67,7 +67,8 @@ impl SystemStorage for SystemApi {
             && request.secret_key.len() == SECRET_CHARS;
         let state = match is_native_key {
             true => {
-                timeout(RESPONSE_TIMEOUT, self.reconcile(request)).await.unwrap_or(Ok(State::Migrating))?
+                let result = timeout(RESPONSE_TIMEOUT, self.reconcile(request)).await;
+                result.map_err(|_elapsed| Status::deadline_exceeded("the check has not finished yet"))??
             }
             false => State::Unmanaged,
         };

@@ -225,7 +225,7 @@ fn context_is_partially_updated_and_deleted() {
         ["context", "update", "work", "--chainfire-endpoint", "https://cf1:1", "--ca", "/etc/passwd"];
     home.run_ok(&update);
     expect![[r#"
-        CURRENT  NAME  FLAREDB                      FLASHDNS  LIGHTNINGSTOR  FIBERLB  PRISMNET  PLASMAVMC  CHAINFIRE      CA           TOKEN FILE
+        CURRENT  NAME  FLAREDB                      FLASHDNS  LIGHTNINGSTOR  FIBERLB  PRISMNET  PLASMAVMC  CHAINFIRE      CA           TOKEN FILE         PROJECT
         *        work  https://db1:1,https://db2:1                                                         https://cf1:1  /etc/passwd  ~/t
     "#]]
     .assert_eq(&list_contexts());
@@ -277,6 +277,7 @@ fn help_shows_examples() {
           status   Show the role, health and readiness problems of every cloud process
           doctor   Check quorum, processes, clocks, disks, certificates, the overlay and backups, and
                    suggest fixes
+          silence  Accept a warning, or silence a problem for a time
           logs     Show the logs of this node's services
           notify   Send a webhook or mail when a problem begins and ends
           cluster  Show ChainFire members and registered services

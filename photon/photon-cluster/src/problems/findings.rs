@@ -24,6 +24,8 @@ pub struct Findings {
     pub unknown: BTreeSet<String>,
     /// The IDs of problems that are omitted because their cause is listed.
     pub symptoms: BTreeSet<String>,
+    /// The IDs of problems that are listed, but not notified, because the notification of their cause covers them.
+    pub consequences: BTreeSet<String>,
 }
 
 impl Findings {
@@ -35,6 +37,13 @@ impl Findings {
                 self.found.insert(problem.id.clone(), Finding { source: source.to_owned(), problem });
             }
         }
+    }
+
+    /// Omits a problem from the list without ending it, and returns it.
+    pub fn hide(&mut self, id: &str) -> Option<Problem> {
+        let finding = self.found.remove(id)?;
+        self.symptoms.insert(id.to_owned());
+        Some(finding.problem)
     }
 
     /// Records that a source gave no evidence, or incomplete evidence.

@@ -1,5 +1,6 @@
 //! The rules that turn evidence into problems and their fixes. This module does no I/O.
 
+mod causes;
 mod nodes;
 #[cfg(test)]
 mod tests;
@@ -118,6 +119,7 @@ pub fn evaluate(evidence: &Evidence<'_>) -> Findings {
         }
         None => {}
     }
+    causes::attribute(evidence, &mut findings);
     findings
 }
 
@@ -189,6 +191,7 @@ fn check_notices(rows: &[ProcessRow], has_quorum: bool, findings: &mut Findings)
     let is_reliable = |row: &ProcessRow| row.is_ready() && row.feature_level.is_some();
     let reporting: BTreeSet<_> =
         rows.iter().filter(|row| is_reliable(row)).map(ProcessRow::service).collect();
+    let absent_storage = causes::absent_storage_hosts(rows);
     for row in rows {
         if !has_quorum || !is_reliable(row) {
             findings.mark_unknown(&row.id());
@@ -214,6 +217,7 @@ fn check_notices(rows: &[ProcessRow], has_quorum: bool, findings: &mut Findings)
                 "gossip" => continue,
                 // The notice reports the same disk, with the right fix.
                 "placement" | "disks" if has_disk_notice => continue,
+                "disks" if causes::only_names_absent_hosts(note, &absent_storage) => continue,
                 "damage" => {
                     ("disk", "check its disk, then move those files out of the data directory".to_owned())
                 }

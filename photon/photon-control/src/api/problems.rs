@@ -14,6 +14,8 @@ impl Problems for Api {
         let count = |voters: usize| u32::try_from(voters).unwrap_or(u32::MAX);
         Ok(Response::new(ListProblemsResponse {
             problems: report.problems.clone(),
+            silenced: report.silenced.clone(),
+            hidden_ids: report.hidden_ids.iter().cloned().collect(),
             is_starting: report.is_starting,
             voters: report.quorum.map_or(0, |quorum| count(quorum.voters)),
             ready_voters: report.quorum.map_or(0, |quorum| count(quorum.ready)),

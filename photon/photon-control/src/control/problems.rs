@@ -12,7 +12,10 @@ pub(crate) mod crashes;
 pub(crate) mod executable;
 mod metrics;
 mod monitor;
+pub(crate) mod silences;
 mod tracker;
+
+use std::collections::BTreeSet;
 
 use photon_cluster::problems::{findings, is_error, prober, processes, quorum, rules, sort};
 use photon_join_proto::cloud::Problem;
@@ -29,6 +32,8 @@ pub(crate) struct Round {
     pub(crate) problems: Vec<Problem>,
     /// The problems that are listed now, however new.
     pub(crate) current: Vec<Problem>,
+    /// The IDs of problems that are silenced, or covered by their cause. They may still be among `problems`.
+    pub(crate) hidden_ids: BTreeSet<String>,
     pub(crate) started_at: Instant,
     /// True on the first voter by name of those whose control component answers and has finished starting.
     pub(crate) is_sender: bool,

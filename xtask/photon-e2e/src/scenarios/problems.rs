@@ -36,3 +36,7 @@ pub(super) async fn mail_passes_strict_and_local_relays(run: Run) -> Result<()> 
 pub(super) async fn heartbeat_stops_with_errors_and_on_a_restored_copy(run: Run) -> Result<()> {
     script(run, "problems/heartbeat.sh").await
 }
+
+pub(super) async fn expected_states_raise_no_alarms(run: Run) -> Result<()> {
+    script(run, "problems/expected.sh").await
+}

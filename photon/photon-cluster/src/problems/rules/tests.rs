@@ -11,6 +11,7 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 struct Cloud {
     processes: Vec<ProcessRow>,
     nodes: BTreeMap<String, Result<NodeFacts, String>>,
+    in_maintenance: Option<&'static str>,
 }
 
 fn process(service: &str, node: &str) -> ProcessRow {
@@ -45,6 +46,7 @@ impl Cloud {
         Self {
             processes: services.concat(),
             nodes: NAMES.map(|name| (name.to_owned(), Ok(facts(name)))).into(),
+            in_maintenance: None,
         }
     }
 
@@ -60,7 +62,16 @@ impl Cloud {
     }
 
     fn evaluate(&self) -> Findings {
-        evaluate(&Evidence { processes: &self.processes, roster: &[], nodes: &self.nodes, records: None })
+        let records = self.in_maintenance.map(|node| {
+            let problems = vec![warning("maintenance", node, crate::maintenance::IN_MAINTENANCE, "")];
+            Ok(RecordFacts { problems, ..RecordFacts::default() })
+        });
+        evaluate(&Evidence {
+            processes: &self.processes,
+            roster: &[],
+            nodes: &self.nodes,
+            records: records.as_ref(),
+        })
     }
 
     fn summary(&self) -> String {
@@ -102,6 +113,39 @@ fn dead_node_is_one_problem_and_its_checks_are_unknown() {
     cloud.processes[3].health = Health::NotReady;
     assert_eq!(cloud.summary(), "error node/b, error node/c, error quorum/lost");
     assert!(cloud.evaluate().unknown.contains("clock/a"));
+}
+
+#[test]
+fn maintenance_covers_only_its_own_node() {
+    let mut cloud = Cloud { in_maintenance: Some("c"), ..Cloud::healthy() };
+    cloud.processes[2].health = Health::NotReady;
+    assert_eq!(cloud.summary(), "warning maintenance/c");
+    cloud.power_off("c");
+    assert_eq!(cloud.summary(), "warning maintenance/c");
+    assert!(cloud.evaluate().into_problems()[0].message.ends_with("tolerates no further failure"));
+
+    cloud.in_maintenance = Some("b");
+    assert_eq!(cloud.summary(), "error node/c, error quorum/cloud, warning maintenance/b");
+    cloud.power_off("b");
+    assert_eq!(cloud.summary(), "error node/c, error quorum/lost, warning maintenance/b");
+}
+
+#[test]
+fn dead_node_explains_degraded_objects_but_not_lost_ones() {
+    let mut cloud = Cloud::healthy();
+    let mut row = process("lightningstor", "a");
+    row.notes =
+        [("disks".to_owned(), "degraded: disks at lightningstor.c:7202 are unavailable".to_owned())].into();
+    let notice = |check: &str| Warning { check: check.into(), problem: "p".into(), fix: "f".into() };
+    row.warnings = ["objects-degraded", "objects-lost"].map(notice).into();
+    cloud.processes.extend([row, process("lightningstor", "c")]);
+    assert!(cloud.summary().contains("disk/lightningstor/a") && cloud.evaluate().consequences.is_empty());
+
+    cloud.power_off("c");
+
+    let Findings { found, consequences, .. } = cloud.evaluate();
+    let notified: Vec<_> = found.into_keys().filter(|id| !consequences.contains(id)).collect();
+    assert_eq!(notified, ["node/c", "objects-lost/lightningstor"]);
 }
 
 #[test]

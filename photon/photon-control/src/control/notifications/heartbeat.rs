@@ -30,7 +30,8 @@ pub(super) fn check_health(round: Option<&Round>) -> Result<(), String> {
     let recent = round.filter(|round| round.started_at.elapsed() < ROUND_AGE_MAX);
     let round = recent.ok_or("not called, because the checks have not run recently")?;
     // An error that comes and goes stays announced.
-    let mut problems = round.current.iter().chain(&round.problems);
+    let mut problems =
+        round.current.iter().chain(&round.problems).filter(|problem| !round.hidden_ids.contains(&problem.id));
     match problems.find(|problem| problem.severity == "error" || problem.kind == "skipped") {
         Some(problem) => Err(format!("not called during a problem: {} ({})", problem.kind, problem.subject)),
         None => Ok(()),
@@ -45,7 +46,13 @@ mod tests {
     use super::*;
 
     fn healthy_round() -> Round {
-        Round { problems: Vec::new(), current: Vec::new(), started_at: Instant::now(), is_sender: true }
+        Round {
+            problems: Vec::new(),
+            current: Vec::new(),
+            hidden_ids: Default::default(),
+            started_at: Instant::now(),
+            is_sender: true,
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The evaluation loop of a voter.
 
 use std::{
+    collections::BTreeSet,
     fs,
     io::{self, Write as _},
     path::{Path, PathBuf},
@@ -11,7 +12,7 @@ use std::{
 use futures::future::join_all;
 use metadata_store::MetadataStore;
 use photon_join_proto::cloud::Problem;
-use photon_records::unix_ms;
+use photon_records::{steady_clock, unix_ms};
 use photon_runtime::{
     BoxError, Condition, Context, WholeFile, errors::chain, operator::Contexts, period_start,
 };
@@ -29,6 +30,7 @@ use super::{
     processes::{self, ProcessRow},
     quorum::Quorum,
     rules::{self, Evidence, RecordFacts},
+    silences::Silences,
     tracker::Tracker,
 };
 use crate::{
@@ -49,6 +51,8 @@ const STATE_FILE: &str = "problems.json";
 #[derive(Debug)]
 pub(crate) struct Report {
     pub(crate) problems: Vec<Problem>,
+    pub(crate) silenced: Vec<Problem>,
+    pub(crate) hidden_ids: BTreeSet<String>,
     pub(crate) processes: Vec<ProcessRow>,
     pub(crate) quorum: Option<Quorum>,
     pub(crate) is_starting: bool,
@@ -75,6 +79,8 @@ struct Evaluator {
     store: Arc<dyn MetadataStore>,
     backups: Backups,
     tracker: Tracker,
+    /// The last that could be read, so that they outlast the loss of quorum.
+    silences: Silences,
     reports: watch::Sender<Latest>,
     rounds: watch::Sender<Option<Arc<Round>>>,
     state: watch::Sender<Vec<u8>>,
@@ -94,6 +100,7 @@ impl Monitor {
             store,
             backups,
             tracker: Tracker::restore(&fs::read(&state_file).unwrap_or_default()),
+            silences: Silences::default(),
             reports: watch::Sender::default(),
             rounds: watch::Sender::default(),
             state: watch::Sender::default(),
@@ -181,12 +188,16 @@ impl Evaluator {
     }
 
     async fn evaluate(&mut self, prober: &Prober, started_at: Instant, elapsed: Duration) {
-        let (processes, nodes, records, is_first) = tokio::join!(
+        let (processes, nodes, records, silences, is_first) = tokio::join!(
             processes::probe_cloud(prober, true),
             prober.inspect_nodes(),
             timeout(PROBE_TIMEOUT, read_records(&*self.store, &self.backups, prober)),
+            timeout(PROBE_TIMEOUT, Silences::read(&*self.store)),
             self.is_first_voter(prober),
         );
+        if let Ok(Ok(silences)) = silences {
+            self.silences = silences;
+        }
         let records = records.unwrap_or_else(|_elapsed| Err("FlareDB does not answer".to_owned()));
         let evidence = Evidence {
             processes: &processes,
@@ -194,7 +205,9 @@ impl Evaluator {
             nodes: &nodes,
             records: Some(&records),
         };
-        if self.tracker.update(&rules::evaluate(&evidence), elapsed, unix_ms()) {
+        let mut findings = rules::evaluate(&evidence);
+        let silenced = self.silences.apply(&mut findings, steady_clock::latest_unix_ms());
+        if self.tracker.update(&findings, elapsed, unix_ms()) {
             self.state.send_replace(self.tracker.save());
         }
         let is_starting = self.tracker.is_starting();
@@ -202,6 +215,8 @@ impl Evaluator {
         let report = Report {
             is_starting,
             problems: self.tracker.current(),
+            silenced,
+            hidden_ids: findings.symptoms,
             quorum: Quorum::from_rows(&processes, &prober.roster),
             last_backup_ms: evidence.last_backup_ms(),
             nodes: nodes.into_values().flatten().collect(),
@@ -211,6 +226,7 @@ impl Evaluator {
         let round = Round {
             problems: self.tracker.announced(),
             current: report.problems.clone(),
+            hidden_ids: report.hidden_ids.clone(),
             started_at,
             is_sender,
         };

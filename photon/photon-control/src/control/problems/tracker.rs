@@ -96,7 +96,12 @@ impl Tracker {
             let had_begun = entry.has_begun;
             entry.problem.since_unix_ms = entry.problem.since_unix_ms.min(now_ms);
             let observation = entry.observe(findings);
+            let may_begin = may_begin && !findings.consequences.contains(&entry.problem.id);
             let is_retained = entry.advance(observation, step, may_begin);
+            if !entry.has_begun && findings.consequences.contains(&entry.problem.id) {
+                // If it outlasts its cause, the delay starts then.
+                entry.timer = Duration::ZERO;
+            }
             has_changed |= had_begun != (entry.has_begun && is_retained);
             is_retained
         });

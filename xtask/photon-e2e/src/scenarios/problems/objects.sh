@@ -11,6 +11,9 @@ join_with_full_disk() {
     join 2
 }
 
+# Stopping the whole node would send only the notification about the node.
+signal_storage() { kill "-$2" "$(process "$1" config/lightningstor.toml)"; }
+
 small_disk n1 128
 up
 add_channels

@@ -43,6 +43,17 @@ start_without_disk() {
     rm "${broken_disks[@]}"
     photon vm start broken --no-wait
 }
+# The wrapper fails in a network namespace of its own.
+wrap_qemu() {
+    printf '#!/bin/sh\ngrep -q eth0 /proc/net/dev && exec qemu-system-x86_64 "$@"\n' > qemu-wrapper
+    chmod +x qemu-wrapper
+    configure plasmavmc node "qemu = \"$PWD/qemu-wrapper\""
+}
+delete_without_prismnet() {
+    eventually photon vm launch blank leaky --memory 64M --network shop --off
+    block n1 input 'tcp dport 7204' 'reject with tcp reset'
+    photon vm delete leaky --yes --no-wait
+}
 
 [[ ! -e /dev/kvm ]] || mount --bind /dev/null /dev/kvm
 echo 'correct horse' > passphrase
@@ -77,3 +88,7 @@ round backups
 
 exec 9< n1
 round overdue
+
+# A cleanup is reported after ten attempts.
+export WITHIN=240
+round compute

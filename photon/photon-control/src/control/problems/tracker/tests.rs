@@ -74,6 +74,18 @@ fn restart_keeps_problems_and_corrects_future_times() {
 }
 
 #[test]
+fn consequence_is_listed_and_begins_only_after_its_cause() {
+    let mut findings = findings('w');
+    findings.consequences.insert("process/a".to_owned());
+    let mut tracker = running();
+    for _ in 0..20 {
+        assert!(!tracker.update(&findings, STEP, 0));
+    }
+    assert_eq!(tracker.current().len(), 1);
+    assert_eq!(replay(&mut tracker, "wwww"), "...w");
+}
+
+#[test]
 fn flood_of_warnings_is_bounded_and_keeps_errors() {
     let mut findings = findings('e');
     let message = "\u{1b}\n€".repeat(500);

@@ -1,0 +1,94 @@
+//! Attributes problems to a node that is down or in maintenance, so that one cause sends one message.
+//!
+//! Lost quorum and lost objects are never attributed: maintenance does not make them expected.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Evidence;
+use crate::{
+    maintenance::IN_MAINTENANCE,
+    problems::{findings::Findings, is_error, processes::ProcessRow},
+};
+
+const REDUCED_QUORUM: &str = "quorum/cloud";
+/// The warnings that any node's absence brings about.
+const CONSEQUENCES: [&str; 2] = ["failover", "objects-degraded"];
+
+pub(super) fn attribute(evidence: &Evidence<'_>, findings: &mut Findings) {
+    let mut planned = BTreeSet::new();
+    // The ID of the problem that stands for each absent node.
+    let mut causes = BTreeMap::new();
+    for problem in findings.found.values().map(|finding| &finding.problem) {
+        if problem.kind == "maintenance" && problem.message == IN_MAINTENANCE {
+            planned.insert(problem.subject.clone());
+            causes.insert(problem.subject.clone(), problem.id.clone());
+        } else if problem.kind == "node" {
+            causes.entry(problem.subject.clone()).or_insert_with(|| problem.id.clone());
+        }
+    }
+    if causes.is_empty() {
+        return;
+    }
+    for node in &planned {
+        cover_maintenance(node, evidence.processes, findings);
+    }
+    let consequences =
+        findings.found.iter().filter(|(_, finding)| CONSEQUENCES.contains(&&*finding.problem.kind));
+    findings.consequences.extend(consequences.map(|(id, _)| id.clone()));
+
+    let unready_stores = evidence.processes.iter().filter(|row| row.is_store() && !row.is_ready());
+    let voters: BTreeSet<_> = unready_stores.map(|row| row.node.clone().unwrap_or_default()).collect();
+    let is_explained = !voters.is_empty() && voters.iter().all(|node| causes.contains_key(node));
+    let quorum = findings.found.get(REDUCED_QUORUM).map(|finding| finding.problem.clone());
+    let Some(quorum) = quorum.filter(|quorum| is_explained && is_error(quorum)) else { return };
+    for node in &voters {
+        append(findings, &causes[node], &quorum.message);
+    }
+    if voters.is_subset(&planned) {
+        findings.hide(REDUCED_QUORUM);
+    } else {
+        findings.consequences.insert(quorum.id);
+    }
+}
+
+/// A node in maintenance may be off, or be stopping or starting.
+fn cover_maintenance(node: &str, processes: &[ProcessRow], findings: &mut Findings) {
+    let unready: Vec<_> =
+        processes.iter().filter(|row| row.node.as_deref() == Some(node) && !row.is_ready()).collect();
+    for row in &unready {
+        findings.hide(&format!("process/{}", row.id()));
+    }
+    let cause = format!("maintenance/{node}");
+    if findings.hide(&format!("node/{node}")).is_some() {
+        append(findings, &cause, "it is off");
+    } else if !unready.is_empty() {
+        let services: Vec<_> = unready.into_iter().map(ProcessRow::service).collect();
+        append(findings, &cause, &format!("not ready: {}", services.join(", ")));
+    }
+}
+
+fn append(findings: &mut Findings, id: &str, detail: &str) {
+    if let Some(finding) = findings.found.get_mut(id) {
+        finding.problem.message += &format!("; {detail}");
+    }
+}
+
+/// The hosts whose LightningSTOR has a problem of its own.
+pub(super) fn absent_storage_hosts(rows: &[ProcessRow]) -> BTreeSet<&str> {
+    let absent = rows.iter().filter(|row| row.service() == "lightningstor" && !row.has_answered());
+    absent.map(|row| host(&row.endpoint)).collect()
+}
+
+/// Whether a note of LightningSTOR only repeats that these hosts are absent. Every other node has that note.
+pub(super) fn only_names_absent_hosts(note: &str, hosts: &BTreeSet<&str>) -> bool {
+    note.split("; ").all(|remark| {
+        let address =
+            remark.strip_prefix("degraded: disks at ").and_then(|rest| rest.strip_suffix(" are unavailable"));
+        address.is_some_and(|address| hosts.contains(host(address)))
+    })
+}
+
+fn host(address: &str) -> &str {
+    let address = address.trim_start_matches("https://");
+    address.rsplit_once(':').map_or(address, |(host, _port)| host)
+}
