@@ -1,7 +1,7 @@
 #!/bin/bash
 # Runs every changing command of commands.txt as an operator, a user and a token, each with its own project selected.
-# The project `default` has resources with the same names, and every caller would act there without a selection. It must not change.
-# It gets each command last, so that all four projects are alike again before the next one.
+# The project `default` has resources with the same names, and every caller would act there without a selection.
+# It must not change, and gets each command last, so that all four projects are alike again before the next one.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/common.sh"
 
