@@ -99,6 +99,9 @@ def check_rpcs():
         is_read = outcome == "ok" and not call.operation.get("x-grpc-only")
         user = messages[0]["user"] if call.name == "LogIn" else "admin"
         expect(call.path, found, user=user, outcome=outcome, resource=name if is_read else "", **common)
+        if call.name == "AddSecondary":
+            # This `key` is the name of a TSIG key, which is public.
+            expect(call.path, found, resource=f"key={messages[0].pop('key')}", **common)
         problems.extend(f"{call.path} logs {secret}" for secret in secrets_in(messages[0]) if secret in str(found))
     return changes
 

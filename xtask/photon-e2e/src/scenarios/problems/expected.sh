@@ -8,15 +8,17 @@ doctor_says() { run_doctor && jq -e "$1" doctor.json; }
 events() { jq -r '"\(.event) \(.kind) \(.subject)"' webhook.jsonl; }
 # Starts a problem and waits for its beginning and end. Any earlier problem has been notified by then.
 wait_for_notifications() {
-    eventually photon net access open
-    eventually prints 'began node access' events
-    photon net access close
-    eventually prints 'ended node access' events
+    eventually photon dns record create marker.test sub NS ns.other.test
+    photon dns zone create sub.marker.test
+    eventually prints 'began dns-delegation' events
+    photon dns zone delete sub.marker.test --yes
+    photon dns record delete marker.test sub NS
+    eventually prints 'ended dns-delegation' events
 }
 # expect_events EVENTS: since the last call, apart from those of the setup.
 expect_events() {
     wait_for_notifications
-    diff <(echo "$1") <(events | grep -vE ' (node access|accelerator|encryption) ') >&2
+    diff <(echo "$1") <(events | grep -vE ' (dns-delegation|accelerator|encryption) ') >&2
     : > webhook.jsonl
 }
 
@@ -37,6 +39,7 @@ head -c 1M /dev/urandom > object
 photon storage bucket create files
 photon storage object put object files/object
 eventually doctor_says 'all(.check | IN("accelerator", "encryption", "skipped"))'
+photon dns zone create marker.test
 add_channels
 
 photon node maintenance n3

@@ -49,10 +49,11 @@ wrap_qemu() {
     chmod +x qemu-wrapper
     configure plasmavmc node "qemu = \"$PWD/qemu-wrapper\""
 }
-delete_without_prismnet() {
-    eventually photon vm launch blank leaky --memory 64M --network shop --off
-    block n1 input 'tcp dport 7204' 'reject with tcp reset'
-    photon vm delete leaky --yes --no-wait
+delete_without_storage() {
+    head -c 1M /dev/urandom > spare.raw
+    eventually photon image import spare.raw --name spare
+    block n1 input 'tcp dport 9000' 'reject with tcp reset'
+    photon image delete spare --yes
 }
 
 [[ ! -e /dev/kvm ]] || mount --bind /dev/null /dev/kvm
@@ -90,5 +91,5 @@ exec 9< n1
 round overdue
 
 # A cleanup is reported after ten attempts.
-export WITHIN=240
+export WITHIN=480
 round compute
