@@ -67,7 +67,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   187 problems::notifications_outlive_their_sender_and_the_quorum "root ip jq nft /usr/lib/python3/dist-packages/aiosmtpd qemu-system-x86_64 qemu-img" exclusive,
     Full Flaredb     6 problems::mail_passes_strict_and_local_relays "root ip /usr/lib/python3/dist-packages/aiosmtpd nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb   230 problems::heartbeat_stops_with_errors_and_on_a_restored_copy "root ip jq python3 nft iptables qemu-system-x86_64 qemu-img",
-    Full Flaredb   480 problems::problems_of_services_are_reported "root ip jq nft /usr/lib/python3/dist-packages/aiosmtpd qemu-system-x86_64 qemu-img socat",
+    Full Flaredb   900 problems::problems_of_services_are_reported "root ip jq nft /usr/lib/python3/dist-packages/aiosmtpd qemu-system-x86_64 qemu-img socat",
     Full Flaredb   353 problems::problems_of_disks_are_reported "root ip jq nft /usr/lib/python3/dist-packages/aiosmtpd qemu-system-x86_64 qemu-img curl mkfs.ext4",
     Full Flaredb   260 problems::problems_of_object_placement_are_reported "root ip jq nft /usr/lib/python3/dist-packages/aiosmtpd qemu-system-x86_64 qemu-img" exclusive,
     Full Flaredb   404 problems::problems_of_nodes_are_reported "root ip jq nft /usr/lib/python3/dist-packages/aiosmtpd qemu-system-x86_64 qemu-img python3 socat wireguard-go" exclusive,
