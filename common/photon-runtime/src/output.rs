@@ -3,7 +3,7 @@
 //! All binaries use this module, so that `photon` and the services' own commands have consistent output. Data
 //! goes to stdout. A broken pipe (`photon … | head`) is not an error.
 //!
-//! Text may come from other users, so every function except [`bytes`] escapes control characters.
+//! Text may come from other users, so every function except [`bytes()`] escapes control characters.
 
 use std::{
     borrow::Cow,

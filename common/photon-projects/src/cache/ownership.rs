@@ -24,7 +24,7 @@ impl Projects {
     /// its token.
     ///
     /// # Errors
-    /// `UNAUTHENTICATED` if the credential has ended since the request began. Otherwise a logout during a slow
+    /// `UNAUTHENTICATED` if the credential was revoked after the request began. Otherwise a logout during a slow
     /// request would yield a credential without an owner.
     pub fn creator<T>(&self, request: &Request<T>) -> Result<Option<UserRef>, Status> {
         let Some(sha256) = credential_sha256(request) else { return Ok(None) };

@@ -108,7 +108,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   523 selection::no_command_changes_an_unselected_project "root ip jq nft iptables openssl python3 script ssh qemu-system-x86_64 qemu-img",
     Gate Flaredb    20 users::operator_commands_work_alike_with_and_without_the_api "root ip jq nft iptables qemu-system-x86_64 qemu-img",
     Gate Flaredb    15 users::members_manage_tokens_and_read_what_changed "root ip curl jq nsupdate nft iptables qemu-system-x86_64 qemu-img",
-    Full Flaredb   100 users::credentials_end_with_their_owners_access "root ip curl jq python3 dig nsupdate ssh-keygen nft iptables qemu-system-x86_64 qemu-img",
+    Full Flaredb   100 users::credentials_end_with_their_owners_access "root ip curl jq python3 dig nsupdate ssh nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    20 users::password_can_need_a_second_factor "root ip curl jq openssl nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    15 users::common_providers_log_in_invited_and_linked_users "root ip curl jq openssl socat nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    34 users::operator_user_adds_and_removes_voters "root ip jq nft iptables qemu-system-x86_64 qemu-img",
