@@ -1,0 +1,21 @@
+//! The interface through which every service predicts the loss of nodes and reports problems of its resources.
+//!
+//! A service implements [`Checker`] with the logic that would really act, and registers it with [`serve`].
+//! The control plane combines the answers for `photon node check` and `photon doctor`.
+
+mod messages;
+mod server;
+
+pub use self::{
+    server::{Checker, serve},
+    v1::{Impact, Kind, Node, NodeLoss, Outcome, PublicPort, ResourceProblem},
+};
+
+/// The largest request or response, which holds about 100,000 impacts.
+pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
+
+/// Version 1 of the protocol.
+#[allow(missing_docs, clippy::all, reason = "generated; documented in the protobuf file")]
+pub mod v1 {
+    tonic::include_proto!("photon.checks.v1");
+}
