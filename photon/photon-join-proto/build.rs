@@ -16,6 +16,9 @@ const STORED_MESSAGES: [&str; 8] = [
     "Silence",
 ];
 
+/// Messages that the CLI prints as JSON.
+const PRINTED_MESSAGES: [&str; 3] = ["Impact", "KindImpact", "NodeCheck"];
+
 fn main() -> Result<(), Box<dyn Error>> {
     // The last file names the OpenAPI document.
     let files = [
@@ -30,6 +33,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "photon/cloud/v1/operations.proto",
         "photon/cloud/v1/secrets.proto",
         "photon/cloud/v1/problems.proto",
+        "photon/cloud/v1/checks.proto",
     ];
     let descriptors = protox::compile(files, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?).join("descriptors.bin");
@@ -38,6 +42,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     for message in STORED_MESSAGES {
         let attributes = "#[derive(serde::Serialize, serde::Deserialize)] #[serde(default)]";
         builder = builder.message_attribute(format!(".photon.cloud.v1.{message}"), attributes);
+    }
+    for message in PRINTED_MESSAGES {
+        builder =
+            builder.message_attribute(format!(".photon.cloud.v1.{message}"), "#[derive(serde::Serialize)]");
     }
     builder.compile_fds(descriptors)?;
     photon_grpc_build::share_unary_calls()?;

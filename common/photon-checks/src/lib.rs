@@ -13,9 +13,11 @@ pub use self::{
 
 /// The largest request or response, which holds about 100,000 impacts.
 pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
+/// The most public ports that one process lists.
+pub const PORTS_MAX: usize = 64;
 
 /// Version 1 of the protocol.
-#[allow(missing_docs, clippy::all, reason = "generated; documented in the protobuf file")]
+#[allow(missing_docs, unused_qualifications, clippy::all, reason = "generated; documented in the protobuf file")]
 pub mod v1 {
     tonic::include_proto!("photon.checks.v1");
 }

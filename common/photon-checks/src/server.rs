@@ -7,7 +7,7 @@ use photon_runtime::{Action, GrpcServer, Resource, authorize, principal};
 use tonic::{Request, Response, Status};
 
 use crate::{
-    Impact, MESSAGE_BYTES_MAX, NodeLoss, PublicPort, ResourceProblem,
+    Impact, MESSAGE_BYTES_MAX, NodeLoss, PORTS_MAX, PublicPort, ResourceProblem,
     v1::{
         Empty, Prediction, PublicPorts, ResourceProblems,
         checks_server::{Checks, ChecksServer},
@@ -17,7 +17,6 @@ use crate::{
 const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 const PROJECT_ITEMS_MAX: usize = 100;
 const PROBLEMS_MAX: usize = 4_000;
-const PORTS_MAX: usize = 64;
 const MESSAGE_TEXT_BYTES_MAX: usize = 1_000;
 
 /// A service's answers. An error means that the answer is unknown, as when the records may be stale.
@@ -95,7 +94,7 @@ impl Checks for Api {
 
 /// The answers name the resources of all projects. Like the disks, only operators may read them.
 fn admit_operator<T>(request: &Request<T>) -> Result<(), Status> {
-    let denied = |_| Status::permission_denied("only operators may run checks");
+    let denied = |_denied| Status::permission_denied("only operators may run checks");
     authorize(principal(request)?, Action::Read, &Resource::Disks).map_err(denied)
 }
 

@@ -1,5 +1,6 @@
 //! `photon doctor`: prints the cloud's problems after a fresh evaluation. It is read-only.
 //!
+//! A member, or an operator who passes `--project`, gets the problems of that project's resources.
 //! If no voter's control component answers, the same probes and rules run in this process.
 
 mod overlay;
@@ -8,17 +9,21 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use photon_cluster::{
-    cloud::{ListProblemsResponse, Problem},
+    cloud::{
+        ListProblemsResponse, ListProjectProblemsRequest, ListProjectProblemsResponse, Problem,
+        project_problems_client::ProjectProblemsClient,
+    },
     problems::is_error,
 };
 use serde::Serialize;
 
 use crate::{
     connect::{Credentials, failover},
-    context,
+    context::{self, Context},
     output::{Output, Row, remark},
-    status,
+    selection, status,
     timestamp::format_time,
+    user::Voter,
 };
 
 /// How long a voter may need for an evaluation while other nodes do not answer.
@@ -67,6 +72,9 @@ impl Row for Finding {
 /// Fails if a problem is an error.
 pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
     let context = context::load(context)?;
+    if let Some(project) = selection::project() {
+        return print_project(fetch_project(&context, project, timeout_s).await?, output);
+    }
     let credentials = Credentials::read(&context)?;
     let timeout = Duration::from_secs(timeout_s);
     let prober = status::prober(&context, timeout)?;
@@ -74,6 +82,15 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -
     let (processes, listed) =
         tokio::join!(status::probe_cloud(&prober, &context), status::fetch_problems(&voters, true));
     let processes = processes?;
+    if listed.is_none()
+        && processes.iter().any(|row| row.has_answered())
+        && let Ok(own) = fetch_project(&context, String::new(), timeout_s).await
+        && own.is_member
+    {
+        return print_project(own, output);
+    }
+    let (voter, listed) = listed.unzip();
+    let quorum = listed.as_ref().and_then(status::quorum_of);
     let ListProblemsResponse { mut problems, silenced, hidden_ids, .. } = match listed {
         Some(listed) => listed,
         None => {
@@ -99,18 +116,53 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -
     }
     problems.sort_by_key(|problem| !is_error(problem));
 
-    let errors = problems.iter().filter(|problem| is_error(problem)).count();
-    let findings: Vec<_> = problems.into_iter().map(Finding::from).collect();
-    if output == Output::Json || !findings.is_empty() {
-        output.rows(&findings)?;
+    print(&problems, output)?;
+    // With less tolerance, the list has a problem about the quorum.
+    if let Some(quorum) =
+        quorum.filter(|quorum| output == Output::Table && quorum.failure_tolerance() > Some(0))
+    {
+        remark(&status::describe_tolerance(&voters, voter.as_deref(), quorum).await);
     }
     if !silenced.is_empty() {
         let names: Vec<_> =
             silenced.iter().map(|problem| format!("{} {}", problem.severity, problem.id)).collect();
         remark(&format!("Silenced: {}; see: photon silence list", names.join(", ")));
     }
-    ensure!(errors == 0, "{errors} of {} findings are errors", findings.len());
+    ensure_no_errors(&problems)?;
     let verdict = if silenced.iter().any(is_error) { "All errors are silenced" } else { "No errors" };
     remark(&format!("{verdict}. `photon storage doctor` checks every object."));
+    Ok(())
+}
+
+async fn fetch_project(
+    context: &Context,
+    project: String,
+    timeout_s: u64,
+) -> Result<ListProjectProblemsResponse> {
+    let voter = Voter::connect(context.clone(), timeout_s + EVALUATION_TIME.as_secs())?;
+    let request = voter.request(ListProjectProblemsRequest { project, refresh: true });
+    Ok(ProjectProblemsClient::new(voter.channel).list_project_problems(request).await?.into_inner())
+}
+
+fn print_project(listed: ListProjectProblemsResponse, output: Output) -> Result<()> {
+    let ListProjectProblemsResponse { problems, project, .. } = listed;
+    print(&problems, output)?;
+    if problems.is_empty() {
+        remark(&format!("Project {project} has no problems."));
+    }
+    ensure_no_errors(&problems)
+}
+
+fn print(problems: &[Problem], output: Output) -> Result<()> {
+    let findings: Vec<_> = problems.iter().cloned().map(Finding::from).collect();
+    if output == Output::Json || !findings.is_empty() {
+        output.rows(&findings)?;
+    }
+    Ok(())
+}
+
+fn ensure_no_errors(problems: &[Problem]) -> Result<()> {
+    let errors = problems.iter().filter(|problem| is_error(problem)).count();
+    ensure!(errors == 0, "{errors} of {} findings are errors", problems.len());
     Ok(())
 }

@@ -1,8 +1,11 @@
 //! `photon node`: manages the nodes of the cloud.
 
+mod check;
 mod list;
 mod operation;
 mod service;
+
+use std::io::{IsTerminal as _, stdin};
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -34,6 +37,12 @@ pub(crate) enum OnlineCommand {
         /// Show the nodes as one service sees them.
         #[arg(long, value_enum)]
         service: Option<Service>,
+    },
+    /// Say what happens without these nodes. Exits with 0 only if nothing is unavailable, lost or unknown.
+    Check {
+        /// Names or numbers of nodes that fail together.
+        #[arg(required = true, value_name = "NODE", value_delimiter = ',')]
+        nodes: Vec<String>,
     },
     #[command(flatten)]
     Compute(ComputeCommand),
@@ -94,6 +103,7 @@ pub(crate) async fn run(
             return services.remove(service, node, yes).await;
         }
         OnlineCommand::List { service: None } => return list::run(&context, output, timeout_s).await,
+        OnlineCommand::Check { nodes } => return check::run(context, &nodes, output, timeout_s).await,
         OnlineCommand::Maintenance { node, cancel } => (node, Operation::Maintenance { cancel }),
         OnlineCommand::Drain { node, cancel, .. } => (node, Operation::Drain { cancel }),
         OnlineCommand::Promote { node } => (node, Operation::Promote),
@@ -102,6 +112,9 @@ pub(crate) async fn run(
             let found =
                 nodes.into_iter().find(|other| other.name == node || other.number.to_string() == node);
             let name = found.ok_or_else(|| not_found(&node))?.name;
+            if !yes && stdin().is_terminal() {
+                check::preview_removal(context.clone(), &name, timeout_s).await;
+            }
             let question = format!("This removes {name} from the cloud, and revokes its certificates.");
             confirm(&question, yes, NonInteractive::Done)?;
             // A voter cannot remove itself, because it loses its access halfway.

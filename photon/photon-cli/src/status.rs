@@ -6,7 +6,7 @@ use anyhow::Result;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 pub(crate) use photon_cluster::problems::role_in_chainfire;
 use photon_cluster::{
-    cloud::ListProblemsResponse,
+    cloud::{GetToleranceRequest, ListProblemsResponse, node_checks_client::NodeChecksClient},
     problems::{self, NodeRow, Prober, ProcessRow, Quorum},
 };
 use photon_runtime::operator;
@@ -84,11 +84,12 @@ async fn print_problems(prober: &Prober, context: &Context, rows: &[ProcessRow])
         true => fetch_problems(prober, refresh).await,
         false => None,
     };
+    let (voter, listed) = listed.unzip();
     // A login cannot see ChainFire's votes, but the voters can.
     let quorums = [Quorum::from_rows(rows, &failover::roster(context)), listed.as_ref().and_then(quorum_of)];
     let quorum = quorums.into_iter().flatten().min_by_key(|quorum| quorum.failure_tolerance());
     if let Some(quorum) = quorum {
-        remark(&quorum.to_string());
+        remark(&describe_tolerance(prober, voter.as_deref(), quorum).await);
     }
     for problem in listed.map_or_else(|| problems::notices(rows), |listed| listed.problems) {
         // The line above already has the warning about too few voters.
@@ -101,6 +102,20 @@ async fn print_problems(prober: &Prober, context: &Context, rows: &[ProcessRow])
     }
 }
 
+/// Says how many failures the cloud tolerates. Without a voter's answer, it speaks only of the quorum.
+pub(crate) async fn describe_tolerance(prober: &Prober, voter: Option<&str>, quorum: Quorum) -> String {
+    let Some(voter) = voter.filter(|_| quorum.failure_tolerance() > Some(0)) else {
+        return quorum.to_string();
+    };
+    let call = |channel| async move {
+        NodeChecksClient::new(channel).get_tolerance(GetToleranceRequest { refresh: true }).await
+    };
+    prober
+        .call(voter, call)
+        .await
+        .map_or_else(|_reason| quorum.to_string(), |response| response.into_inner().summary)
+}
+
 pub(crate) fn prober(context: &Context, timeout: Duration) -> Result<Prober> {
     let prober = Prober::new(context, timeout).map_err(context_error)?;
     match failover::join_endpoints(context).into_iter().next() {
@@ -109,23 +124,24 @@ pub(crate) fn prober(context: &Context, timeout: Duration) -> Result<Prober> {
     }
 }
 
-/// Asks all voters for the problems, and prefers one that has quorum to one that is cut off. Returns `None` if
-/// all are unreachable or too old, or refuse the caller.
-pub(crate) async fn fetch_problems(prober: &Prober, refresh: bool) -> Option<ListProblemsResponse> {
+/// Asks all voters for the problems, and prefers one that has quorum to one that is cut off. Returns its URL
+/// and its answer, or `None` if all are unreachable or too old, or refuse the caller.
+pub(crate) async fn fetch_problems(prober: &Prober, refresh: bool) -> Option<(String, ListProblemsResponse)> {
     let voters = prober.voters().into_iter();
-    let mut calls: FuturesUnordered<_> = voters.map(|voter| prober.problems_at(voter, refresh)).collect();
+    let ask = |voter: String| async move { (voter.clone(), prober.problems_at(voter, refresh).await) };
+    let mut calls: FuturesUnordered<_> = voters.map(ask).collect();
     let mut without_quorum = None;
-    while let Some(response) = calls.next().await {
+    while let Some((voter, response)) = calls.next().await {
         let Ok(response) = response else { continue };
         if quorum_of(&response).and_then(Quorum::failure_tolerance).is_some() {
-            return Some(response);
+            return Some((voter, response));
         }
-        without_quorum = without_quorum.or(Some(response));
+        without_quorum = without_quorum.or(Some((voter, response)));
     }
     without_quorum
 }
 
-fn quorum_of(response: &ListProblemsResponse) -> Option<Quorum> {
+pub(crate) fn quorum_of(response: &ListProblemsResponse) -> Option<Quorum> {
     (response.voters > 0).then(|| Quorum::new(response.voters as usize, response.ready_voters as usize))
 }
 

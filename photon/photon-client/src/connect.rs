@@ -33,6 +33,7 @@ use lightningstor_proto::v1::{
     system_storage_client::SystemStorageClient,
 };
 use metadata_store::{Namespace, migrate::Migration};
+pub use photon_cluster::problems::prober::if_supported;
 use photon_runtime::{
     ClientTls,
     client::{BearerToken, ClientError, CredentialFiles},
@@ -80,14 +81,6 @@ pub struct LightningStor {
 pub struct FiberLb {
     pub channel: AuthChannel,
     timeout: Duration,
-}
-
-/// Returns the response of an RPC, or `None` if the server is too old to implement it.
-pub fn if_supported<T>(result: Result<tonic::Response<T>, Status>) -> Result<Option<T>, Status> {
-    match result {
-        Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
-        result => Ok(Some(result?.into_inner())),
-    }
 }
 
 impl Credentials {

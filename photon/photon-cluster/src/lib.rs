@@ -21,6 +21,7 @@ pub mod credentials;
 mod deprecated;
 pub mod loaded;
 pub mod maintenance;
+pub mod node_loss;
 pub mod problems;
 pub mod removals;
 pub mod secrets;

@@ -4,9 +4,11 @@
 //! voter does this periodically. The CLI does it once when no voter answers.
 
 pub mod findings;
+pub mod ports;
 pub mod prober;
 pub mod processes;
 pub mod quorum;
+pub mod resources;
 pub mod rules;
 
 use photon_join_proto::cloud::Problem;

@@ -23,6 +23,19 @@ test("a worker's console manages the cloud and moves an instance", async () => {
   await user.remove("--cancel", "End maintenance of n2");
 });
 
+test("a node's failure is predicted, and a project's problems are listed", async () => {
+  photon("lb create dead --listen 8099 --member 192.168.1.20:81");
+  const user = await User.admin();
+  await user.page.getByText("the cloud tolerates no failure").last().waitFor();
+  await user.row(/^n2/).getByRole("link", { name: "What if it fails?" }).click();
+  await user.row(/quorum.*unaffected/).waitFor();
+  await user.go("n1");
+  await user.row(/quorum.*lost.*flaredb/).waitFor();
+  await user.go("Overview", "Project");
+  await user.row(/site-down.*default\/dead/).waitFor();
+  photon("lb delete dead --yes");
+});
+
 test("encryption is enabled from its problem", async () => {
   photon("net encryption disable");
   const user = await User.admin();

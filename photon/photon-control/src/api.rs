@@ -8,6 +8,7 @@ mod identities;
 mod load;
 mod logins;
 mod members;
+mod node_checks;
 mod node_operations;
 mod nodes;
 mod notifications;
@@ -33,13 +34,15 @@ use photon_join_proto::{
         backup_targets_server::BackupTargetsServer, backup_upkeep_server::BackupUpkeepServer,
         backups_server::BackupsServer, credentials_server::CredentialsServer, domains_server::DomainsServer,
         identities_server::IdentitiesServer, join_tokens_server::JoinTokensServer,
-        members_server::MembersServer, node_operations_server::NodeOperationsServer,
-        nodes_server::NodesServer, notifications_server::NotificationsServer,
+        members_server::MembersServer, node_checks_server::NodeChecksServer,
+        node_operations_server::NodeOperationsServer, nodes_server::NodesServer,
+        notifications_server::NotificationsServer, port_probes_server::PortProbesServer,
         problems_server::ProblemsServer, project_deletions_server::ProjectDeletionsServer,
-        projects_server::ProjectsServer, second_factors_server::SecondFactorsServer,
-        secrets_server::SecretsServer, silences_server::SilencesServer,
-        single_sign_on_server::SingleSignOnServer, token_lifetimes_server::TokenLifetimesServer,
-        tokens_server::TokensServer, user_sessions_server::UserSessionsServer, users_server::UsersServer,
+        project_problems_server::ProjectProblemsServer, projects_server::ProjectsServer,
+        second_factors_server::SecondFactorsServer, secrets_server::SecretsServer,
+        silences_server::SilencesServer, single_sign_on_server::SingleSignOnServer,
+        token_lifetimes_server::TokenLifetimesServer, tokens_server::TokensServer,
+        user_sessions_server::UserSessionsServer, users_server::UsersServer,
     },
 };
 use photon_projects::{EditError, Editor, Projects};
@@ -66,6 +69,8 @@ const LONG_CALLS: &[&str] = &[
     "/photon.cloud.v1.BackupTargets/AddBackupTarget",
     "/photon.cloud.v1.Credentials/HandOverCredentials",
     "/photon.cloud.v1.Credentials/ListCredentials",
+    "/photon.cloud.v1.NodeChecks/CheckNodes",
+    "/photon.cloud.v1.NodeChecks/GetTolerance",
     "/photon.cloud.v1.NodeOperations/DrainNode",
     "/photon.cloud.v1.NodeOperations/PromoteNode",
     "/photon.cloud.v1.NodeOperations/RemoveNode",
@@ -77,6 +82,7 @@ const LONG_CALLS: &[&str] = &[
     "/photon.cloud.v1.Nodes/SetMaintenance",
     "/photon.cloud.v1.Problems/ListProblems",
     "/photon.cloud.v1.ProjectDeletions/CheckProjectDeletion",
+    "/photon.cloud.v1.ProjectProblems/ListProjectProblems",
     "/photon.cloud.v1.Projects/DeleteProject",
     "/photon.cloud.v1.Secrets/ListExposedSecrets",
     "/photon.cloud.v1.Secrets/ReplaceSecret",
@@ -101,6 +107,7 @@ pub(crate) struct Api {
     operations: Arc<Semaphore>,
     config_dir: PathBuf,
     diagnosis: Arc<diagnosis::Cache>,
+    tolerance: Arc<node_checks::ToleranceCache>,
     /// The web console, or the reason why it is not running.
     console: Result<Console, String>,
 }
@@ -124,6 +131,7 @@ impl Api {
             audit_log: context.audit.clone(),
             operations: Arc::new(Semaphore::new(operations::RUNNING_MAX)),
             diagnosis: Arc::default(),
+            tolerance: Arc::default(),
             console,
         }
     }
@@ -156,6 +164,9 @@ impl Api {
             .service(MembersServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(SecondFactorsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(SilencesServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(NodeChecksServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(ProjectProblemsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .internal(PortProbesServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(self.logins())
             .service(NodesServer::new(self).max_decoding_message_size(request_bytes_max))
     }

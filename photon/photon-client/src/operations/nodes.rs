@@ -2,6 +2,7 @@
 
 mod absences;
 mod drain;
+mod impacts;
 mod maintenance;
 mod remove;
 mod storage;

@@ -9,6 +9,7 @@ use std::{
 
 use futures::future::join_all;
 use parking_lot::Mutex;
+use photon_checks::{MESSAGE_BYTES_MAX, v1::checks_client::ChecksClient};
 use photon_join_proto::cloud::{
     Empty, Inspection, ListProblemsRequest, ListProblemsResponse, Problem, nodes_client::NodesClient,
     problems_client::ProblemsClient,
@@ -21,15 +22,16 @@ use photon_runtime::{
     roster::{Roster, RosterNode},
 };
 use tokio::time::timeout;
-use tonic::{Status, service::interceptor::InterceptedService, transport::Channel};
+use tonic::{Code, Response, Status, service::interceptor::InterceptedService, transport::Channel};
 
 use super::{
     processes::{self, ProcessRow},
+    resources::{self, Resources},
     rules::{self, Evidence},
 };
 use crate::{API_PORT, ROSTER, STANDALONE_NODE};
 
-pub(super) type AuthChannel = InterceptedService<Channel, BearerToken>;
+pub(crate) type AuthChannel = InterceptedService<Channel, BearerToken>;
 
 /// A client for all processes of a cloud.
 #[derive(Debug)]
@@ -61,6 +63,19 @@ pub struct NodeFacts {
 /// Returns the HTTPS URL of a port.
 pub fn url(address: IpAddr, port: u16) -> String {
     format!("https://{}", SocketAddr::new(address, port))
+}
+
+/// Returns a client for the checks of a service.
+pub(crate) fn checks_client(channel: AuthChannel) -> ChecksClient<AuthChannel> {
+    ChecksClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+/// Returns the response of an RPC, or `None` if the server is too old to implement it.
+pub fn if_supported<T>(result: Result<Response<T>, Status>) -> Result<Option<T>, Status> {
+    match result {
+        Err(status) if status.code() == Code::Unimplemented => Ok(None),
+        result => Ok(Some(result?.into_inner())),
+    }
 }
 
 impl Prober {
@@ -108,9 +123,12 @@ impl Prober {
 
     /// Runs the checks that need no control component.
     pub async fn check(&self, processes: &[ProcessRow]) -> Vec<Problem> {
-        let nodes = self.inspect_nodes().await;
-        rules::evaluate(&Evidence { processes, roster: &self.roster, nodes: &nodes, records: None })
-            .into_problems()
+        let (nodes, services) =
+            tokio::join!(self.inspect_nodes(), resources::ask_services(self, processes, ""));
+        let resources = Resources { services, ..Resources::default() };
+        let evidence =
+            Evidence { processes, roster: &self.roster, nodes: &nodes, records: None, resources: &resources };
+        rules::evaluate(&evidence).into_problems()
     }
 
     /// The nodes of `photon up`, including the only node of a cloud without an address.
@@ -158,8 +176,17 @@ impl Prober {
     }
 
     /// Makes a call to `endpoint`. An error is the reason for the failure.
-    pub(super) async fn call<T, F>(
+    pub async fn call<T, F>(&self, endpoint: &str, call: impl FnOnce(AuthChannel) -> F) -> Result<T, String>
+    where
+        F: Future<Output = Result<T, Status>>,
+    {
+        self.call_within(self.timeout, endpoint, call).await
+    }
+
+    /// Like [`Self::call`], with its own time limit.
+    pub(crate) async fn call_within<T, F>(
         &self,
+        limit: Duration,
         endpoint: &str,
         call: impl FnOnce(AuthChannel) -> F,
     ) -> Result<T, String>
@@ -172,9 +199,9 @@ impl Prober {
             None => self.tls.endpoint(endpoint).map_err(|error| error.to_string())?.connect_lazy(),
         };
         let response = Box::pin(call(InterceptedService::new(channel.clone(), self.tls.bearer())));
-        let response = timeout(self.timeout, response)
+        let response = timeout(limit, response)
             .await
-            .map_err(|_elapsed| format!("no answer within {} s", self.timeout.as_secs()))?
+            .map_err(|_elapsed| format!("no answer within {} s", limit.as_secs()))?
             .map_err(|status| self.tls.explain(&status))?;
         self.channels.lock().insert(endpoint.to_owned(), channel);
         Ok(response)

@@ -212,7 +212,7 @@ pub async fn probe_cloud(prober: &Prober, with_standalone_join: bool) -> Vec<Pro
     rows
 }
 
-fn socket_of(endpoint: &str) -> Option<SocketAddr> {
+pub(super) fn socket_of(endpoint: &str) -> Option<SocketAddr> {
     endpoint.strip_prefix("https://")?.parse().ok()
 }
 

@@ -122,7 +122,9 @@ impl Quorum {
 
 impl fmt::Display for Quorum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of {} voters ready: the cloud ", self.ready, self.voters)?;
+        // Only the services can tell whether the whole cloud tolerates a failure.
+        let subject = if self.failure_tolerance() > Some(0) { "quorum" } else { "cloud" };
+        write!(f, "{} of {} voters ready: the {subject} ", self.ready, self.voters)?;
         match self.failure_tolerance() {
             None => f.write_str("has no quorum"),
             Some(0) if self.voters < 3 => {

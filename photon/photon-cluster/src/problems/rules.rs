@@ -18,6 +18,7 @@ use super::{
     problem,
     processes::{Health, ProcessRow},
     quorum::{self, Quorum},
+    resources::Resources,
     warning,
 };
 
@@ -77,6 +78,8 @@ pub struct Evidence<'a> {
     pub nodes: &'a BTreeMap<String, Result<NodeFacts, String>>,
     /// `None` in the CLI, which does not read the control component's records.
     pub records: Option<&'a Result<RecordFacts, String>>,
+    /// The problems of resources.
+    pub resources: &'a Resources,
 }
 
 /// The evidence in the control component's records.
@@ -120,6 +123,7 @@ pub fn evaluate(evidence: &Evidence<'_>) -> Findings {
         None => {}
     }
     causes::attribute(evidence, &mut findings);
+    evidence.resources.check(evidence.roster, has_quorum, &mut findings);
     findings
 }
 

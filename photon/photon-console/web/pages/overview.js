@@ -11,6 +11,7 @@ import { badge, card, heading, link, meter, mono, time } from "../ui/widgets.js"
 import { html } from "../vendor/preact.js";
 import { problemFixes } from "./fixes/cloud.js";
 import { nodeCharts } from "./instances/usage.js";
+import { NodeFailure } from "./overview/failures.js";
 import { nodeOverview } from "./overview/nodes.js";
 import { ProjectOverview } from "./overview/project.js";
 import { storageStatus } from "./storage/status.js";
@@ -121,5 +122,5 @@ export const overview = {
     services: ["Services", Services, "admin"],
     project: ["Project", ProjectOverview],
   },
-  details: { node: ({ id }) => [heading(id), nodeCharts(id)] },
+  details: { node: ({ id }) => [heading(id), nodeCharts(id)], failure: NodeFailure },
 };

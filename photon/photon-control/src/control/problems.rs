@@ -12,6 +12,7 @@ pub(crate) mod crashes;
 pub(crate) mod executable;
 mod metrics;
 mod monitor;
+mod resources;
 pub(crate) mod silences;
 mod tracker;
 

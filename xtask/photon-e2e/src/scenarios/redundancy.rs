@@ -8,6 +8,10 @@ pub(super) async fn real_votes_decide_tolerance_maintenance_and_failover(run: Ru
     script(run, "redundancy/votes.sh").await
 }
 
+pub(super) async fn node_check_informs_tolerance_maintenance_and_removal(run: Run) -> Result<()> {
+    script(run, "redundancy/node_check.sh").await
+}
+
 pub(super) async fn lost_voters_stop_after_recovery_and_restore(run: Run) -> Result<()> {
     script(run, "redundancy/lost_voters.sh").await
 }

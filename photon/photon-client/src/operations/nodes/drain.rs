@@ -1,8 +1,9 @@
 //! Empties a node by draining it in each service.
 
 use anyhow::{Context as _, Result};
+use photon_cluster::node_loss::{Departure, is_lost};
 
-use super::{TargetNode, maintenance};
+use super::{TargetNode, impacts, maintenance};
 
 /// Drains a node, or cancels the drain. Disks are marked first, so that nothing changes if their data fits
 /// nowhere else.
@@ -19,8 +20,9 @@ pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
         format!("{name} is not drained; to switch it off for a while: photon node maintenance {name}")
     })?;
     maintenance::move_instances(target, false).await?;
-    storage.finish_drain().await.with_context(|| {
-        format!("{name} is not empty; to return it to service: photon node drain {name} --cancel")
-    })?;
+    let not_empty =
+        || format!("{name} is not empty; to return it to service: photon node drain {name} --cancel");
+    storage.finish_drain().await.with_context(not_empty)?;
+    impacts::verify(target, Departure::Removal, is_lost).await.with_context(not_empty)?;
     Ok(reporter.result(&format!("{name} is empty; to remove it: photon node remove {name}"))?)
 }

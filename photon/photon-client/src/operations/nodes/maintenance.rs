@@ -4,10 +4,15 @@
 //! last, so after an interruption `photon node list` and the problems still show the node.
 
 use anyhow::{Context as _, Result};
-use photon_cluster::Absence;
+use photon_cluster::{
+    Absence,
+    cloud::Impact,
+    node_loss::{Departure, is_unknown},
+};
+use photon_projects::DEFAULT_PROJECT;
 
 use super::{
-    TargetNode, absences,
+    TargetNode, absences, impacts,
     storage::{NodeStorage, is_refusal},
 };
 use crate::{connect::PlasmaVmc, vm::Compute};
@@ -20,9 +25,16 @@ pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
     } else {
         begin(target).await?;
         move_instances(target, false).await.with_context(|| stays_in_maintenance(name))?;
+        let verified = impacts::verify(target, Departure::PowerLoss, prevents_shutdown).await;
+        verified.with_context(|| format!("do not switch {name} off; {}", stays_in_maintenance(name)))?;
         format!("{name} can be switched off; afterwards: photon node maintenance {name} --cancel")
     };
     Ok(target.access.reporter.result(&message)?)
+}
+
+/// Neither another project's resources nor an older service can hold up the operator. They get a warning.
+fn prevents_shutdown(impact: &Impact) -> bool {
+    !impact.is_expected && !is_unknown(impact) && ["", DEFAULT_PROJECT].contains(&impact.project.as_str())
 }
 
 fn stays_in_maintenance(name: &str) -> String {

@@ -7,10 +7,11 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use tokio::time::{Instant, sleep_until};
+use photon_cluster::node_loss::Departure;
+use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{Code, Response, Status};
 
-use super::{TargetNode, voters};
+use super::{TargetNode, impacts, voters};
 use crate::{
     connect::{FiberLb, PlasmaVmc, PrismNet},
     operations::Access,
@@ -20,11 +21,13 @@ use crate::{
 /// After this delay, every roster that can be refreshed has been, so the removed node can no longer register
 /// with a service again.
 const REVOCATION_DELAY: Duration = Duration::from_secs(3);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Removes a node.
 pub(super) async fn run(target: &TargetNode<'_>) -> Result<()> {
     let node = &target.node;
     let reporter = &target.access.reporter;
+    let prober = impacts::prober(target)?;
     let mut successor = None;
     if node.voter {
         successor = voters::successor(target).await?;
@@ -34,6 +37,11 @@ pub(super) async fn run(target: &TargetNode<'_>) -> Result<()> {
     target.editor.remove_machine(&number, successor.map(|successor| successor.number)).await?;
     let revoked_at = Instant::now() + REVOCATION_DELAY;
     reporter.result(&format!("removed {}; its certificates are revoked", node.name))?;
+    let check = timeout(CHECK_TIMEOUT, impacts::find(target, &prober, Departure::Removal));
+    match Box::pin(check).await {
+        Ok(Ok(found)) => impacts::warn(target, &found),
+        _ => reporter.remark("the resources that depended on it could not be checked; see: photon doctor"),
+    }
     let promotion = match successor {
         Some(successor) => voters::wait_until_promoted(successor, target).await,
         None => Ok(()),

@@ -71,6 +71,7 @@ impl Cloud {
             roster: &[],
             nodes: &self.nodes,
             records: records.as_ref(),
+            resources: &Resources::default(),
         })
     }
 

@@ -9,9 +9,20 @@ import { table } from "../../ui/table.js";
 import { historyCharts, plot } from "../../ui/usage.js";
 import { badge, link, meter, mono, secrets } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
+import { tolerance } from "./failures.js";
 
 const INSPECTED_NODES_MAX = 16;
 const INSPECTION_TIMEOUT_MS = 4000;
+/** Problems whose subject is PROJECT/NAME, which a user may name like a node. */
+const RESOURCE_KINDS = [
+  "broken-reference",
+  "certificate-renewal",
+  "instance-failed",
+  "project",
+  "public-port",
+  "site-certificate",
+  "site-down",
+];
 
 /**
  * A node, with its figures if it was inspected.
@@ -119,7 +130,8 @@ export const addNode = (isVoter) => ({
 function nodeHealth({ name, address, isDown, report }, problems) {
   if (isDown) return badge("no answer", "bad");
   // A subject is a node, or SERVICE/NODE. A cloud without addresses has only one node.
-  const own = problems.filter(({ subject }) => (address ? subject.split("/").at(-1) === name : subject !== "cloud"));
+  const ofNodes = problems.filter(({ kind }) => !RESOURCE_KINDS.includes(kind));
+  const own = ofNodes.filter(({ subject }) => (address ? subject.split("/").at(-1) === name : subject !== "cloud"));
   const errors = new Set(own.filter(({ severity }) => severity === "error").map(({ kind }) => kind));
   if (errors.size) return badge("unhealthy", "bad", [...errors].join(", "));
   if (own.some(({ kind }) => kind === "maintenance")) return badge("maintenance", "warn");
@@ -142,6 +154,7 @@ const nodeTable = (nodes, problems) =>
       Role: (node) => (node.voter ? "voter" : "worker"),
       Memory: ({ report }) => report && usage("Memory", report.memory_bytes, report.memory_available_bytes),
       Disk: ({ report }) => report && usage("Disk", report.disk_bytes, report.disk_free_bytes),
+      Failure: ({ name, address }) => address && link("What if it fails?", "overview/failure", { id: name }),
     },
     rowActions: (node) =>
       node.address
@@ -158,5 +171,6 @@ export const nodeOverview = () =>
     ({ nodes, problems, recent }) => html`
     ${computeNodes.length > 0 && computeNodeCharts(computeNodes)}
     ${recent && html`<div class="columns">${chart("Recent CPU usage", recent.cpu, percent, 100)}${chart("Recent memory usage", recent.memory, percent, 100)}</div>`}
-    ${nodeTable(nodes, problems)}`,
+    ${nodeTable(nodes, problems)}
+    ${nodes.length > 1 && tolerance()}`,
   );

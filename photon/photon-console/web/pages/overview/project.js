@@ -6,7 +6,7 @@ import { asApiError } from "../../lib/http.js";
 import { currentProject, requestProject, showsAllProjects } from "../../lib/state.js";
 import { live } from "../../ui/live.js";
 import { liveTable, table } from "../../ui/table.js";
-import { badge, buttons, card, link, projectPrompt, toneOf, warningBanners } from "../../ui/widgets.js";
+import { badge, buttons, card, link, mono, projectPrompt, toneOf, warningBanners } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
 import { entriesTable } from "../audit.js";
 import { validity } from "../balancers/certificates.js";
@@ -107,6 +107,23 @@ const attentionTable = () =>
     }),
   ]);
 
+const problemTable = () =>
+  live(
+    () => cloud.call("ProjectProblems/ListProjectProblems", { project: requestProject() }),
+    ({ problems }) =>
+      problems.length > 0 &&
+      table(problems, {
+        noun: "findings",
+        heading: "Problems",
+        columns: {
+          Kind: ({ kind }) => badge(kind, kind === "skipped" ? "warn" : "bad"),
+          Where: ({ subject }) => subject,
+          Problem: ({ message }) => message,
+          Fix: ({ fix }) => mono(fix),
+        },
+      }),
+  );
+
 async function loadChanges() {
   const { entries } = await cloud.call("Audit/ListAuditEntries", {
     project: requestProject(),
@@ -123,6 +140,7 @@ export function ProjectOverview() {
   const actions = [launch, createBucket].map((action) => ({ ...action, isGlobal: false }));
   return html`<div class="heading"><h2>Project ${currentProject()}</h2>${buttons(actions, true)}</div>
     <div class="columns tiles">${tiles()}</div>
+    ${problemTable()}
     ${attentionTable()}
     ${liveTable(loadChanges, { ...entriesTable(), heading: "Latest changes", empty: "Nothing was changed recently." })}`;
 }

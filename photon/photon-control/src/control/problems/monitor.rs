@@ -5,12 +5,16 @@ use std::{
     fs,
     io::{self, Write as _},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use futures::future::join_all;
 use metadata_store::MetadataStore;
+use photon_cluster::{node_loss::Predictor, problems::resources::Resources};
 use photon_join_proto::cloud::Problem;
 use photon_records::{steady_clock, unix_ms};
 use photon_runtime::{
@@ -29,6 +33,7 @@ use super::{
     prober::{NodeFacts, Prober, url},
     processes::{self, ProcessRow},
     quorum::Quorum,
+    resources::ResourcePoller,
     rules::{self, Evidence, RecordFacts},
     silences::Silences,
     tracker::Tracker,
@@ -60,6 +65,16 @@ pub(crate) struct Report {
     /// `None` if the records could not be read.
     pub(super) last_backup_ms: Option<u64>,
     pub(super) started_at: Instant,
+    pub(crate) resources: Arc<Resources>,
+    pub(crate) prober: Arc<Prober>,
+    in_maintenance: BTreeSet<String>,
+}
+
+impl Report {
+    /// Returns a predictor for the cloud as this evaluation saw it.
+    pub(crate) fn predictor(&self) -> Predictor<'_> {
+        Predictor::new(&self.prober, &self.processes, &self.in_maintenance)
+    }
 }
 
 /// The latest report, or the reason why the checks cannot run. `None` before the first evaluation.
@@ -71,6 +86,8 @@ pub(crate) struct Monitor {
     reports: watch::Receiver<Latest>,
     rounds: watch::Receiver<Option<Arc<Round>>>,
     refresh: Arc<Notify>,
+    /// Makes the next evaluation check the resources too.
+    needs_resources: Arc<AtomicBool>,
 }
 
 struct Evaluator {
@@ -81,6 +98,10 @@ struct Evaluator {
     tracker: Tracker,
     /// The last that could be read, so that they outlast the loss of quorum.
     silences: Silences,
+    /// Likewise the last that could be read.
+    in_maintenance: BTreeSet<String>,
+    resources: ResourcePoller,
+    needs_resources: Arc<AtomicBool>,
     reports: watch::Sender<Latest>,
     rounds: watch::Sender<Option<Arc<Round>>>,
     state: watch::Sender<Vec<u8>>,
@@ -101,6 +122,9 @@ impl Monitor {
             backups,
             tracker: Tracker::restore(&fs::read(&state_file).unwrap_or_default()),
             silences: Silences::default(),
+            in_maintenance: BTreeSet::new(),
+            resources: ResourcePoller::default(),
+            needs_resources: Arc::default(),
             reports: watch::Sender::default(),
             rounds: watch::Sender::default(),
             state: watch::Sender::default(),
@@ -109,6 +133,7 @@ impl Monitor {
             reports: evaluator.reports.subscribe(),
             rounds: evaluator.rounds.subscribe(),
             refresh: Arc::default(),
+            needs_resources: Arc::clone(&evaluator.needs_resources),
         };
         let metrics = Box::new(ProblemMetrics(monitor.reports.clone()));
         context.metrics.register(|registry| registry.register_collector(metrics));
@@ -123,6 +148,12 @@ impl Monitor {
 
     pub(crate) fn rounds(&self) -> watch::Receiver<Option<Arc<Round>>> {
         self.rounds.clone()
+    }
+
+    /// Like [`Self::report`], but `refresh` checks the resources again too.
+    pub(crate) async fn report_with_resources(&self, refresh: bool) -> Result<Arc<Report>, Status> {
+        self.needs_resources.fetch_or(refresh, Ordering::SeqCst);
+        self.report(refresh).await
     }
 
     /// Returns the latest report or, with `refresh`, one begun after this call. Concurrent callers share it.
@@ -146,13 +177,13 @@ impl Monitor {
 
 impl Evaluator {
     async fn run(mut self, refresh: Arc<Notify>, notice: Condition) {
-        let mut prober = None;
+        let mut prober: Option<Arc<Prober>> = None;
         let mut previous_start = Instant::now();
         loop {
             let started_at = Instant::now();
-            match self.load_prober(prober.as_ref()) {
+            match self.load_prober(prober.as_deref()) {
                 Ok(loaded) => {
-                    prober = Some(loaded);
+                    prober = Some(Arc::new(loaded));
                     notice.ok();
                 }
                 // The previous prober, if any, keeps working and reports this notice.
@@ -187,7 +218,10 @@ impl Evaluator {
         Ok(prober)
     }
 
-    async fn evaluate(&mut self, prober: &Prober, started_at: Instant, elapsed: Duration) {
+    async fn evaluate(&mut self, prober: &Arc<Prober>, started_at: Instant, elapsed: Duration) {
+        if self.needs_resources.swap(false, Ordering::SeqCst) {
+            self.resources.expire();
+        }
         let (processes, nodes, records, silences, is_first) = tokio::join!(
             processes::probe_cloud(prober, true),
             prober.inspect_nodes(),
@@ -199,7 +233,13 @@ impl Evaluator {
             self.silences = silences;
         }
         let records = records.unwrap_or_else(|_elapsed| Err("FlareDB does not answer".to_owned()));
+        if let Ok(records) = &records {
+            let absences = records.problems.iter().filter(|problem| problem.kind == "maintenance");
+            self.in_maintenance = absences.map(|problem| problem.subject.clone()).collect();
+        }
+        let resources = Box::pin(self.resources.poll(prober, &processes, &self.node)).await;
         let evidence = Evidence {
+            resources: &resources,
             processes: &processes,
             roster: &prober.roster,
             nodes: &nodes,
@@ -222,6 +262,9 @@ impl Evaluator {
             nodes: nodes.into_values().flatten().collect(),
             processes,
             started_at,
+            resources,
+            prober: Arc::clone(prober),
+            in_maintenance: self.in_maintenance.clone(),
         };
         let round = Round {
             problems: self.tracker.announced(),
