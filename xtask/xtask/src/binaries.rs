@@ -83,6 +83,20 @@ pub(crate) fn build_planted() -> Result<PathBuf> {
     Ok(binary_dir(false))
 }
 
+/// Builds `photon` with the planted bugs of LightningSTOR and PlasmaVMC, and returns a `photon-e2e` that runs it.
+///
+/// Both are copied to a separate directory and the normal binary is rebuilt, so that no other test runs the bugs.
+pub(crate) fn build_planted_services() -> Result<PathBuf> {
+    let dir = workspace::target().join("planted-services");
+    fs::create_dir_all(&dir)?;
+    let features = "--features=lightningstor-server/planted,plasmavmc-server/planted";
+    workspace::run(workspace::cargo()?.args(["build", "--locked", "--workspace", "--bin=photon", features]))?;
+    fs::copy(binary_dir(false).join("photon"), dir.join("photon"))?;
+    let harness = dir.join("photon-e2e");
+    fs::copy(build_harness(&[], false)?.join("photon-e2e"), &harness)?;
+    Ok(harness)
+}
+
 fn cargo_build(extra_packages: &[&str], options: &[&str]) -> Result<()> {
     let mut cargo = workspace::cargo_for_profile(options.contains(&"--release"))?;
     cargo.args(["build", "--locked"]).args(options);

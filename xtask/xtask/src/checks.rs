@@ -5,6 +5,7 @@
 mod api;
 mod cargo;
 mod crates;
+mod planted_predictions;
 mod planted_repairs;
 mod scenarios;
 #[cfg(test)]
@@ -144,6 +145,12 @@ fn test_stages(options: &Options) -> Vec<Stage> {
             Check(planted),
         ),
         stage("planted repairs", runs_planted, &["root", "cc"], Check(|_| planted_repairs::check())),
+        stage(
+            "planted predictions",
+            runs_planted,
+            planted_predictions::NEEDS,
+            Check(|_| planted_predictions::check()),
+        ),
         stage(
             "gossip",
             runs_gossip,
