@@ -32,6 +32,8 @@ mod usage;
 mod volumes;
 mod wire;
 
+use std::sync::Arc;
+
 use metadata_store::{Entity, Record, StoreError};
 use photon_projects::{Projects, tenancy};
 use photon_records::{ChangedProjects, Listed, audit_name};
@@ -46,6 +48,7 @@ pub(crate) use self::{
 use crate::{
     backups::Targets,
     catalog::Downloads,
+    checks::Checks,
     editor::{EditError, Editor, Stored},
     images::Images,
     metadata::keys::{self, Kind},
@@ -77,6 +80,7 @@ pub(crate) struct Api {
     pub(crate) isolation: FeatureGate,
     /// The projects whose groups or instances have changed.
     pub(crate) changed_projects: ChangedProjects,
+    pub(crate) checks: Arc<Checks>,
 }
 
 /// A resource's project and ID.

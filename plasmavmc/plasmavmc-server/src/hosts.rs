@@ -21,7 +21,7 @@ use uuid::Uuid;
 use self::inventory::Inventory;
 pub(crate) use self::{
     inventory::{NodeChoice, total_reserved},
-    pools::{pool_demands, reserved_by_pool},
+    pools::{POOL_FULL, pool_demands, reserved_by_pool},
     standby::{Standby, add_compute, standby_demands},
     suitability::{check_cpus, check_node},
 };

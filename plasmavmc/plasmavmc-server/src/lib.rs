@@ -5,6 +5,7 @@
 //! The **control plane** turns an API call into one commit: `api` (gRPC handlers, with the EC2 API on top) →
 //! `spec` (pure validation) → `editor` (reads, decides, commits, and retries on conflict).
 //! `plasmavmc-placement` chooses an instance's node, and `standby` the one that it would fail over to.
+//! `checks` predicts the loss of nodes, and lists the problems of instances.
 //!
 //! The **node agent** turns records into running guests: `desired_state` (the records relevant to the node) →
 //! `plan` (its instances with their dependencies) → `reconciler` (one task per instance, which compares
@@ -23,6 +24,7 @@
 mod api;
 mod backups;
 mod catalog;
+mod checks;
 mod config;
 #[path = "guard/confinement.rs"]
 mod confinement;
@@ -37,6 +39,7 @@ mod metadata;
 mod networks;
 mod open_ssh;
 mod plan;
+mod planted;
 mod progress;
 mod quota;
 mod reconciler;

@@ -56,7 +56,6 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-pub(crate) use self::transfers::TemporarySnapshot;
 use self::{
     backup_views::ViewRequests,
     claims::Claims,
@@ -75,6 +74,7 @@ use self::{
     transfer_slots::TransferSlots,
     workers::Workers,
 };
+pub(crate) use self::{messages::IO_ERROR, transfers::TemporarySnapshot};
 use crate::{
     api::Peers,
     backups::Targets,

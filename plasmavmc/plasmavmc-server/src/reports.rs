@@ -96,10 +96,6 @@ impl Reports {
         }
     }
 
-    pub(crate) fn is_unresponsive(&self, instance: Uuid) -> bool {
-        self.0.unresponsive.lock().contains_key(&instance)
-    }
-
     /// Returns the statuses to store.
     fn current(&self) -> LatestStatuses {
         let mut statuses = self.0.latest.lock().clone();

@@ -31,6 +31,7 @@ use crate::{
     api::{Api, Concurrency, DetachedTasks, InstanceLists, InstanceLocation, Peers, ec2::Ec2},
     backups::{Targets, report_servers},
     catalog::Downloads,
+    checks::Checks,
     config::{Config, Ec2Config},
     desired_state::DesiredState,
     editor::Editor,
@@ -169,6 +170,7 @@ pub(crate) async fn start(
     let location = InstanceLocation::new(config);
     let backups = Targets::new(store.clone(), config, account);
     context.spawn_watcher("backup servers", report_servers(backups.clone(), networks.clone()));
+    let checks = Arc::new(Checks::start(store, guests.clone(), networks.clone(), config, context));
     let api = Api {
         editor,
         guests,
@@ -185,6 +187,7 @@ pub(crate) async fn start(
         concurrency: Concurrency::default(),
         isolation,
         changed_projects: ChangedProjects::default(),
+        checks,
     };
     api.start_cleanups(context);
     Ok(api)
@@ -198,7 +201,8 @@ pub(crate) fn serve(api: Api, config: &Config) -> Started {
 
 fn grpc_server(api: Api, message_bytes_max: usize) -> GrpcServer {
     let api = Arc::new(api);
-    GrpcServer::new()
+    let checks = Arc::clone(&api.checks);
+    photon_checks::serve(GrpcServer::new(), checks, api.projects.clone())
         .descriptors(FILE_DESCRIPTOR_SET)
         .streams(STREAMS)
         .finishing(FINISHING)

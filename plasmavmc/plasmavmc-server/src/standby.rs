@@ -4,14 +4,18 @@
 //! reservations. A standby node keeps enough free for the instances of any one other node. That only restricts
 //! later placements, so the answer can change, and the instance's node then chooses again.
 
+mod targets;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use plasmavmc_placement::{Machine, PlacementRequest, Resources, place, place_with_pools};
 use uuid::Uuid;
 
+pub(crate) use self::targets::{FailoverTargets, can_fail_over};
 use crate::{
     hosts::{Host, add_compute, check_node, pool_demands, standby_demands, total_reserved},
     metadata::records::{GroupRecord, InstanceRecord, ReservedRecord, VolumeRecord},
+    planted,
     quota::gib,
 };
 
@@ -136,6 +140,17 @@ pub(crate) fn members_after_failure(
     others.filter_map(locate).collect()
 }
 
+/// Returns a node as the scheduler sees it.
+pub(crate) fn scheduler_view(host: &Host) -> Machine {
+    Machine {
+        zone: host.record.zone.clone(),
+        capacity: host.record.capacity,
+        reserved: host.reserved,
+        is_cordoned: host.is_cordoned && !planted::has("standby-ignores-cordon"),
+        is_dead: host.is_dead,
+    }
+}
+
 /// The scheduler's input, with the failed node's other instances already on their standby nodes.
 struct Question<'a> {
     failover: &'a Failover<'a>,
@@ -150,14 +165,8 @@ impl<'a> Question<'a> {
         let reservations_of = |node: &str| hosts.get(node).map(|host| &*host.reservations);
         let others = standby_demands(source, Some(id), reservations_of);
         let to_machine = |(name, host): (&String, &Host)| {
-            let machine = Machine {
-                zone: host.record.zone.clone(),
-                capacity: host.record.capacity,
-                reserved: add_compute(host.reserved, others.get(name.as_str()).copied().unwrap_or_default()),
-                is_cordoned: host.is_cordoned,
-                is_dead: host.is_dead,
-            };
-            (name.clone(), machine)
+            let reserved = add_compute(host.reserved, others.get(name.as_str()).copied().unwrap_or_default());
+            (name.clone(), Machine { reserved, ..scheduler_view(host) })
         };
         let members = group.map(|group| members_after_failure(group, (id, &record.machine), &source.standby));
         Self {

@@ -36,7 +36,7 @@ pub(crate) fn start(
     context: &Context,
 ) -> Result<(), StartError> {
     let api = config.ec2.as_ref().map(|ec2| ec2.storage_api.as_str());
-    let Some(account) = account.filter(|account| is_own_storage(&account.config, api)) else {
+    let Some(account) = account.filter(|_| holds_images(config)) else {
         return Ok(());
     };
     let condition = context.health.condition(CONDITION);
@@ -97,6 +97,12 @@ fn report(response: &EnsureSystemStorageResponse, condition: &Condition) {
         _ => UPGRADE_FIX,
     };
     condition.warn(&response.message, fix);
+}
+
+/// Whether the images are stored in this cloud.
+pub(crate) fn holds_images(config: &Config) -> bool {
+    let api = config.ec2.as_ref().map(|ec2| ec2.storage_api.as_str());
+    config.images.as_ref().is_some_and(|images| is_own_storage(images, api))
 }
 
 /// True if `[images]` names this cloud's LightningSTOR. Another store's secret must not be sent there.

@@ -13,7 +13,7 @@
 //!
 //! For diagnostics, `reports` publishes each node's status, `status` presents it to users, and `flows` writes
 //! flow logs. `why` analyses reachability, either with the model that the nodes use or by tracing the eBPF
-//! program.
+//! program. `checks` predicts what the loss of nodes does to addresses.
 //!
 //! # Invariants
 //! - A change is one atomic commit. No IP address, MAC address or VNI is ever allocated twice.
@@ -26,6 +26,7 @@
 mod access;
 mod api;
 mod budget;
+mod checks;
 mod config;
 mod desired_state;
 mod devices;

@@ -28,6 +28,7 @@ use crate::{
         Api, Peers,
         neutron::{CATALOG_ENTRIES, Neutron},
     },
+    checks::Checks,
     config::{Config, NeutronConfig, NodeConfig},
     desired_state::DesiredState,
     editor::{AddressCache, Editor},
@@ -86,6 +87,7 @@ impl Service for PrismNet {
             .transpose()?;
         let node_name = config.node.as_ref().map(NodeConfig::node_name).transpose()?;
         let projects = Projects::follow(&config.metadata, &context);
+        let checks = Arc::new(Checks::start(&store, config.metadata.backend, &context));
         let guard = photon_records::store_guard::<DesiredState>(config.metadata, NAMESPACE, &config.data_dir)
             .create_dir(config.node.is_some() || config.data_dir != Config::default().data_dir)
             .with_registry(&config.registry.endpoints);
@@ -126,8 +128,9 @@ impl Service for PrismNet {
         let projects = Arc::new(projects);
         let neutron = port.map(|port| (port, neutron(&api, Arc::clone(&projects), &context)));
         let encryption = crate::encryption::service(store, api.isolation.clone());
-        let started =
-            Started::new(grpc(api, config.server.message_size_max()).service(encryption)).tokens(projects);
+        let server = grpc(api, config.server.message_size_max()).service(encryption);
+        let server = photon_checks::serve(server, checks, Projects::clone(&projects));
+        let started = Started::new(server).tokens(projects);
         Ok(match neutron {
             Some((port, neutron)) => started.open(port, neutron),
             None => started,

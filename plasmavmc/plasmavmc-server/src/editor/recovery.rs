@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata_store::Version;
-use plasmavmc_placement::{PlacementRequest, Resources};
 use uuid::Uuid;
 
 use super::{Change, EditError, Stored, transaction::Transaction};
@@ -17,8 +16,7 @@ use crate::{
             VolumeRecord,
         },
     },
-    quota::gib,
-    standby::members_after_failure,
+    standby::{FailoverTargets, can_fail_over, members_after_failure},
 };
 
 /// Reassigns an instance from a lost node to one that has replicas of all its volumes.
@@ -55,17 +53,20 @@ impl Change for RecoverInstance<'_> {
         }
         let key = keys::object(Kind::Instance, transaction.project, id);
         let entry = transaction.records.read::<InstanceRecord>(&key).await?;
-        let can_fail_over = |record: &InstanceRecord| record.recovers && record.is_leased && !record.is_going;
         let entry = entry.filter(|(_, record)| record.machine == lost_node && can_fail_over(record));
         let Some((version, record)) = entry else { return Ok(Recovery::NotMoved) };
-        let mut disks = transaction.failover_disks(&record, lost_node).await?;
-        if disks.nodes.is_empty() {
+        let mut volumes = transaction.volumes(&record).await?;
+        let hosts = transaction.hosts.all().await?;
+        let mut targets =
+            FailoverTargets::new(&hosts, lost_node, volumes.iter().map(|(id, _, volume)| (*id, volume)));
+        if targets.nodes.is_empty() {
             return Ok(Recovery::NotMoved);
         }
-        disks.nodes = transaction.capable_nodes(&record, &disks.nodes)?;
-        let node = transaction.reschedule((id, &record), &disks, lost_node).await?;
+        targets.nodes = transaction.capable_nodes(&record, &targets.nodes)?;
+        let node = transaction.reschedule((id, &record), &targets, lost_node).await?;
         transaction.ensure_lease_if(true, &node).await?;
-        for (volume, version, before) in disks.volumes {
+        volumes.retain(|(_, _, volume)| volume.machine.is_some());
+        for (volume, version, before) in volumes {
             // The lost node's file can become a replica when that node returns.
             let node = Some(node.clone());
             let replica_node = Some(lost_node.to_owned());
@@ -155,16 +156,6 @@ impl Change for EndLease<'_> {
     }
 }
 
-/// An instance's disks and the nodes that it can fail over to.
-struct FailoverDisks {
-    /// The volumes that have data.
-    volumes: Vec<(Uuid, Version, VolumeRecord)>,
-    /// The sizes of the volumes that have no data yet.
-    new_gib: BTreeMap<Uuid, u64>,
-    /// The nodes with in-sync replicas of all of `volumes`.
-    nodes: BTreeSet<String>,
-}
-
 impl Transaction<'_, '_> {
     /// For a leased instance, ensures that the node has a lease, so that other nodes detect its loss.
     pub(super) async fn ensure_lease_if(&mut self, is_leased: bool, node: &str) -> Result<(), EditError> {
@@ -198,32 +189,11 @@ impl Transaction<'_, '_> {
         Ok(())
     }
 
-    /// Finds the replicas of an instance whose node is lost.
-    async fn failover_disks(
-        &mut self,
-        record: &InstanceRecord,
-        lost_node: &str,
-    ) -> Result<FailoverDisks, EditError> {
-        let hosts = self.hosts.all().await?;
-        let nodes = hosts.keys().filter(|name| *name != lost_node).cloned().collect();
-        let mut disks = FailoverDisks { volumes: Vec::new(), new_gib: BTreeMap::new(), nodes };
-        for disk in &record.disks {
-            let (version, volume): (_, VolumeRecord) = self.object(Kind::Volume, disk.volume).await?;
-            if volume.machine.is_some() {
-                disks.nodes.retain(|node| volume.copies.contains(node));
-                disks.volumes.push((disk.volume, version, volume));
-            } else {
-                disks.new_gib.insert(disk.volume, gib(volume.size_bytes));
-            }
-        }
-        Ok(disks)
-    }
-
     /// Chooses another node for an instance, and moves its reservation and group membership there.
     async fn reschedule(
         &mut self,
         (id, record): (Uuid, &InstanceRecord),
-        disks: &FailoverDisks,
+        targets: &FailoverTargets,
         lost_node: &str,
     ) -> Result<String, EditError> {
         let mut group = match record.group {
@@ -236,43 +206,31 @@ impl Transaction<'_, '_> {
         let (_, source): (_, ReservedRecord) =
             self.records.peek(&keys::reserved(lost_node)).await?.unwrap_or_default();
         let compute = source.instances.get(&id).copied().unwrap_or_else(|| self.compute_resources(record));
-        // An instance without data could start anywhere, and must not take the capacity kept for another.
-        let standby_node = source.standby.get(&id).filter(|node| disks.nodes.contains(*node));
-        let request = PlacementRequest {
-            resources: Resources { disk_gib: disks.new_gib.values().sum(), ..compute },
-            machine: None,
-            among: Some(&disks.nodes),
-            zone: None,
-            group: group.as_ref().map(|(_, (_, group))| group.as_rule(&others)),
-        };
+        let rule = group.as_ref().map(|(_, (_, group))| group.as_rule(&others));
+        let (request, fallback) = targets.requests(compute, rule, source.standby.get(&id));
         let add_reservation = |reserved: &mut ReservedRecord| {
             reserved.instances.insert(id, compute);
-            reserved.volumes.extend(&disks.new_gib);
+            reserved.volumes.extend(&targets.new_gib);
         };
-        let node = match &record.destination {
-            // The destination of a pending move already has a reservation.
-            Some(destination) if disks.nodes.contains(destination) => destination.clone(),
-            _ => {
-                let on_standby =
-                    PlacementRequest { machine: standby_node.map(String::as_str), ..request.clone() };
-                match self.schedule_with(Standby::Use, &on_standby, add_reservation).await {
-                    Err(EditError::Unschedulable(_)) if standby_node.is_some() && disks.nodes.len() > 1 => {
-                        self.schedule_with(Standby::Use, &request, add_reservation).await?
-                    }
-                    result => result?,
+        let node = match targets.destination(record) {
+            Some(destination) => destination.clone(),
+            None => match (self.schedule_with(Standby::Use, &request, add_reservation).await, fallback) {
+                (Err(EditError::Unschedulable(_)), Some(fallback)) => {
+                    self.schedule_with(Standby::Use, &fallback, add_reservation).await?
                 }
-            }
+                (result, _) => result?,
+            },
         };
         if let Some(other) = record.destination.as_ref().filter(|other| **other != node) {
             self.release_reservations(
-                [(other.clone(), disks.new_gib.keys().copied().collect())].into(),
+                [(other.clone(), targets.new_gib.keys().copied().collect())].into(),
                 Some(id),
             )
             .await?;
         }
         let release = |reserved: &mut ReservedRecord| {
             reserved.instances.remove(&id);
-            reserved.volumes.retain(|volume, _| !disks.new_gib.contains_key(volume));
+            reserved.volumes.retain(|volume, _| !targets.new_gib.contains_key(volume));
         };
         self.reserve(lost_node, release).await?;
         if let Some((group, (version, record))) = &mut group {

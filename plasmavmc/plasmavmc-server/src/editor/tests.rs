@@ -56,7 +56,7 @@ impl Cloud {
     }
 
     async fn register_node(&self, name: &str, capacity: Resources) {
-        let value = encode(&HostRecord { capacity, ..HostRecord::default() }).unwrap();
+        let value = encode(&HostRecord { capacity, node: name.to_owned(), ..HostRecord::default() }).unwrap();
         let writes = vec![Write::Put { key: keys::host(name), value }];
         self.store.commit(Commit { writes, ..Commit::default() }).await.unwrap();
     }

@@ -7,6 +7,9 @@ use uuid::Uuid;
 
 use crate::metadata::records::{HostRecord, PoolRecord, ReservedRecord};
 
+/// The only problem of a pool that leaves its volumes readable.
+pub(crate) const POOL_FULL: &str = "is full";
+
 /// Sums a node's reservations in GiB, by named pool.
 pub(crate) fn reserved_by_pool(record: &ReservedRecord) -> BTreeMap<String, u64> {
     let mut sums = BTreeMap::new();

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use photon_records::{Holder, Stored};
 use prismnet_proto::v1::{
-    Port, PortHolder, SetPortHoldersRequest, port_references_client::PortReferencesClient,
+    ListPortChangesRequest, ListPortChangesResponse, Port, PortHolder, SetPortHoldersRequest,
+    port_references_client::PortReferencesClient,
 };
 use tokio::time::timeout;
 use tonic::{Code, Request, Status};
@@ -53,13 +54,23 @@ impl Networks {
         Ok(())
     }
 
+    /// Returns the projects whose ports have changed since the response that had `cursor`.
+    pub(crate) async fn port_changes(&self, cursor: &str) -> Result<ListPortChangesResponse, Status> {
+        let request = ListPortChangesRequest { cursor: cursor.to_owned() };
+        self.map_response(PortReferencesClient::new(self.channel.clone()).list_port_changes(request).await)
+    }
+
+    /// Returns the ports of a project, which has none if it has been deleted.
+    pub(crate) async fn project_ports(&self, project: &str) -> Result<Vec<Port>, Status> {
+        match self.list_ports(project).await {
+            Err(status) if status.code() == Code::NotFound => Ok(Vec::new()),
+            result => result,
+        }
+    }
+
     /// Returns the ports that were created or claimed for an instance.
     pub(crate) async fn ports_of(&self, project: &str, instance: Uuid) -> Result<Vec<Port>, Status> {
-        let mut ports = match self.list_ports(project).await {
-            // The project has been deleted.
-            Err(status) if status.code() == Code::NotFound => Vec::new(),
-            result => result?,
-        };
+        let mut ports = self.project_ports(project).await?;
         let device_id = instance.to_string();
         ports.retain(|port| port.device_id == device_id);
         Ok(ports)

@@ -16,7 +16,8 @@ use crate::{
 pub(super) const FETCHING: &str = "its image is being fetched";
 /// The status message of an instance that booted instead of resuming from its template.
 pub(super) const BOOTED_WITHOUT_TEMPLATE: &str = "it was booted because its node did not have the template yet; the next instance on that node will resume from it";
-const IO_ERROR: &str =
+/// The checks recognize a guest that waits for its disk by this text, also in the reports of older nodes.
+pub(crate) const IO_ERROR: &str =
     "a write has failed, usually because the node's disk is full; the guest continues when it succeeds";
 const UNBOOTABLE: &str = "its BIOS has found nothing to boot; an image for UEFI needs --firmware uefi";
 /// The remaining shutdown time is rounded up to a multiple of this.

@@ -1,4 +1,4 @@
-//! Reports this node's instances that have failed, could not fail over, or whose scheduled backup has failed,
+//! Reports this node's instances that could not fail over, or whose scheduled backup has failed,
 //! as metrics and as warnings for `photon doctor`.
 
 use std::time::Duration;
@@ -18,7 +18,6 @@ pub(super) struct ProtectionChecks {
     failover: Condition,
     backups: Condition,
     fencing: Condition,
-    failed: Condition,
 }
 
 impl ProtectionChecks {
@@ -32,17 +31,12 @@ impl ProtectionChecks {
             failover: condition("failover"),
             backups: condition("instance backups"),
             fencing: condition("fencing"),
-            failed: condition("instance-failed"),
         }
     }
 }
 
 fn report(condition: &Condition, count: &Gauge, instances: &[String], problem: &str, fix: &str) {
     count.set(i64::try_from(instances.len()).unwrap_or(i64::MAX));
-    warn_of(condition, instances, problem, fix);
-}
-
-fn warn_of(condition: &Condition, instances: &[String], problem: &str, fix: &str) {
     if instances.is_empty() {
         condition.ok();
         return;
@@ -56,30 +50,22 @@ impl Reconciler {
     /// Runs until cancelled.
     pub(super) async fn run_protection_checks(&self) {
         loop {
-            self.check_instances();
+            self.check_backups();
             self.check_fencing_time();
             next_tick(CHECK_INTERVAL).await;
         }
     }
 
-    fn check_instances(&self) {
-        let mut failed = Vec::new();
+    fn check_backups(&self) {
         let mut failed_backups = Vec::new();
         for instance in self.plan().instances.values() {
             let record = instance.record();
             let name = if record.name.is_empty() { instance.id.to_string() } else { record.name.clone() };
-            if self.services.reports.is_unresponsive(instance.id) {
-                failed.push(format!("{name} ({}, whose QEMU does not answer)", instance.id));
-            } else if !record.is_going && self.services.reports.failure(instance.id).is_some() {
-                failed.push(format!("{name} ({})", instance.id));
-            }
             if record.backup_schedule.as_ref().is_some_and(|schedule| !schedule.error.is_empty()) {
                 failed_backups.push(format!("{name} ({})", instance.id));
             }
         }
         let checks = &self.services.protection;
-        let fix = "read the reason in: photon vm show ID --all-projects; then restart, restore or delete the instance";
-        warn_of(&checks.failed, &failed, "instances have failed", fix);
         let metrics = &self.services.metrics;
         let fix = "read the error in: photon vm show ID --all-projects";
         report(

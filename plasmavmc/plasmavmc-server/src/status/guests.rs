@@ -72,13 +72,17 @@ impl Observation {
     }
 
     pub(crate) fn instance_status(&self, id: Uuid, record: &InstanceRecord) -> InstanceStatus {
+        InstanceStatus::new(record, self.report(id, record), self.is_node_up(&record.machine))
+    }
+
+    /// Returns the last report of the instance's node, even if that node is down.
+    pub(crate) fn report(&self, id: Uuid, record: &InstanceRecord) -> Option<GuestRecord> {
         let guest = self.guests.entity::<GuestRecord>(&keys::guest(&record.machine, id));
-        let guest = guest.unwrap_or_else(|error| {
+        guest.unwrap_or_else(|error| {
             // The node runs a newer release than this process.
             tracing::debug!(error = %chain(&error), "ignoring an instance status that cannot be decoded");
             None
-        });
-        InstanceStatus::new(record, guest, self.is_node_up(&record.machine))
+        })
     }
 
     /// Returns the version of the report at `key`, which [`keys::guest`] builds.

@@ -1,8 +1,8 @@
 //! The `PortReferences` service, through which other services keep track of ports.
 
-use photon_projects::tenancy::Author;
+use photon_projects::tenancy::{Author, Computing, Domain as _};
 use photon_records::Holder;
-use photon_runtime::{MemberRole, principal};
+use photon_runtime::{Action, MemberRole, Resource, principal};
 use prismnet_proto::v1::{
     FindMissingPortsRequest, FindMissingPortsResponse, ListPortChangesRequest, ListPortChangesResponse,
     SetPortHoldersRequest, SetPortHoldersResponse, port_references_server::PortReferences,
@@ -94,7 +94,9 @@ impl PortReferences for Api {
         &self,
         request: Request<ListPortChangesRequest>,
     ) -> Result<Response<ListPortChangesResponse>, Status> {
-        Caller::admit_balancer(&request, "", MemberRole::Viewer)?;
+        if Caller::admit_to(&request, Action::Write, &Resource::Namespace(Computing::SERVICE)).is_err() {
+            Caller::admit_balancer(&request, "", MemberRole::Viewer)?;
+        }
         let (cursor, projects) = self.changed_projects.since(&request.get_ref().cursor);
         Ok(Response::new(ListPortChangesResponse {
             cursor,

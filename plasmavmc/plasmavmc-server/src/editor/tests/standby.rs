@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use photon_checks::{Node, NodeLoss, Outcome};
 use plasmavmc_proto::v1::{CreateGroupRequest, GroupPlace, GroupRule, MoveMode, UpdateInstanceRequest};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::*;
 use crate::{
+    checks::{Ports, Prediction, Records},
     metadata::records::{GroupRecord, Power, VolumeRecord},
     standby::{Failover, Protection, Relocation, recovery_order},
 };
@@ -204,6 +206,42 @@ impl World {
         [protected.len(), unprotected.len()]
     }
 
+    /// Compares the prediction for the loss of `nodes` with their failover, and returns the instances' outcomes.
+    async fn check_prediction(&self, nodes: &[&'static str]) -> Vec<Outcome> {
+        let mut world = self.copy().await;
+        let dead = nodes.to_vec();
+        let hosts = Hosts::follow(&world.cloud.store, Arc::new(move |node| dead.contains(&node)));
+        world.editor = Editor::new(world.cloud.store.clone(), hosts);
+        let mut moved = BTreeMap::new();
+        for node in nodes {
+            moved.extend(world.lose(node, &[]).await);
+        }
+
+        let mut displaced = self.instances().await;
+        displaced.retain(|_, record| nodes.contains(&record.machine.as_str()));
+        self.editor.hosts().refresh().await.unwrap();
+        let prediction = Prediction {
+            loss: &NodeLoss::new(NODES.map(|name| Node::new(name, name)).into(), nodes),
+            records: &Records::read(&self.cloud.store).await.unwrap(),
+            ports: &Ports::default(),
+            hosts: &self.editor.hosts().all().await.unwrap(),
+            is_node_up: &|_| true,
+            has_failed: &|_, _| false,
+            has_quorum: true,
+            has_own_storage: true,
+        };
+        let mut impacts = prediction.impacts();
+        impacts.retain(|impact| impact.kind() == photon_checks::Kind::Instances);
+
+        assert_eq!(impacts.len(), displaced.len());
+        for (impact, id) in impacts.iter().zip(displaced.keys()) {
+            let target = moved.get(id);
+            assert_eq!(impact.outcome().works(), target.is_some(), "without {nodes:?}: {impact:?}");
+            assert!(target.is_none_or(|target| impact.reason.contains(target)), "{target:?}: {impact:?}");
+        }
+        impacts.iter().map(|impact| impact.outcome()).collect()
+    }
+
     /// Makes a random request, which may be refused.
     async fn act(&self, rng: &mut StdRng) {
         let node = NODES[rng.random_range(0..NODES.len())];
@@ -258,6 +296,44 @@ async fn protected_instances_fail_over_and_no_node_could_take_the_others() {
         }
     }
     assert!(totals.iter().all(|total| *total >= 10), "too few answers were checked: {totals:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prediction_matches_the_failover_of_one_or_two_nodes() {
+    let mut outcomes = Vec::new();
+    for seed in 0..SEED_COUNT {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let world = World::new(&NODES).await;
+        for _ in 0..4 {
+            // The last requests stay unsettled, so some replicas are missing or on unsuitable nodes.
+            for step in 0..6 {
+                world.act(&mut rng).await;
+                if step == 3 {
+                    world.settle().await;
+                }
+            }
+            let first = rng.random_range(0..NODES.len() - 1);
+            let second = rng.random_range(first + 1..NODES.len());
+            outcomes.extend(world.check_prediction(&[NODES[second]]).await);
+            outcomes.extend(world.check_prediction(&[NODES[first], NODES[second]]).await);
+        }
+    }
+    for outcome in [Outcome::FailingOver, Outcome::Lost] {
+        assert!(outcomes.contains(&outcome), "{outcome:?} was never checked");
+    }
+    assert!(!outcomes.contains(&Outcome::Unknown));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prediction_counts_shared_standby_capacity_once() {
+    let world = World::new(&NODES[..3]).await;
+    for node in ["n1", "n2"] {
+        world.launch(on(node, 3_072, true)).await.unwrap();
+    }
+    world.settle().await;
+
+    assert_eq!(world.check_prediction(&["n2"]).await, [Outcome::FailingOver]);
+    assert_eq!(world.check_prediction(&["n1", "n2"]).await, [Outcome::FailingOver, Outcome::Unavailable]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,7 +12,11 @@ use prometheus_client::{
 use tokio::time::timeout;
 
 use super::{PoolDirectory, PoolProblem, Pools, Usage};
-use crate::{hosts::Hosts, images::files::run_blocking, metadata::records::PoolRecord};
+use crate::{
+    hosts::{Hosts, POOL_FULL},
+    images::files::run_blocking,
+    metadata::records::PoolRecord,
+};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,7 +59,7 @@ impl Pools {
                     let detected_gib = usage.free_bytes.saturating_add(used_bytes) >> 30;
                     record.capacity_gib = directory.config.disk_gib.unwrap_or(detected_gib);
                     record.free_gib = usage.free_bytes >> 30;
-                    record.problem = (usage.free_bytes < FREE_BYTES_MIN).then(|| "is full".to_owned());
+                    record.problem = (usage.free_bytes < FREE_BYTES_MIN).then(|| POOL_FULL.to_owned());
                 }
                 Some(Err(problem)) => record.problem = Some(problem.to_string()),
                 None => record.problem = Some("has not been checked yet".to_owned()),

@@ -37,7 +37,7 @@ eventually is_running adopted
 for instance in adopted plain other; do freeze $instance; done
 frozen_at=$SECONDS
 for instance in adopted plain other; do eventually is_unknown $instance; done
-eventually prints 'whose QEMU does not answer' doctor
+eventually prints 'instance plain hangs: its QEMU does not answer' doctor
 
 echo 'An answer ends the report.' >&2
 kill -CONT "${hung[other]}"

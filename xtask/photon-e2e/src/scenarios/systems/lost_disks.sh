@@ -48,7 +48,7 @@ echo 'A lost file fails its instance, is a gap in the next backup, and comes bac
 photon vm stop web --now
 rm "n1/plasmavmc/volumes/$(of web '.volumes[1].volume_id').qcow2"
 refused 'is missing' photon vm start web
-eventually prints 'instances have failed: web' doctor
+eventually prints 'instance web has failed' doctor
 refused 'instance web' photon backup --data n1 create safe
 grep 'volume spare.*read 0 MiB' refusal.log
 rm "n2/plasmavmc/volumes/$(photon -o json vm volume show spare | jq -r .id).qcow2"

@@ -1,0 +1,88 @@
+//! PlasmaVMC's answers for `photon node check` and `photon doctor`.
+//!
+//! `records` and `ports` cache the inputs, and read them again only after a change. The other modules do no
+//! I/O: `evacuation` runs a failover on a copy of the nodes' reservations, `impacts` turns its result into
+//! outcomes, and `problems` finds the instances that do not work now.
+
+mod evacuation;
+mod impacts;
+mod ports;
+mod problems;
+mod records;
+
+use metadata_store::Backend;
+use photon_checks::{Checker, Impact, NodeLoss, ResourceProblem};
+use photon_runtime::Context;
+use tonic::Status;
+
+pub(crate) use self::impacts::Prediction;
+use self::{ports::PortCache, records::RecordCache};
+#[cfg(test)]
+pub(crate) use self::{ports::Ports, records::Records};
+use crate::{
+    Config, editor::EditError, metadata::ServiceStore, networks::Networks, status::Guests, system_storage,
+};
+
+pub(crate) struct Checks {
+    records: RecordCache,
+    ports: PortCache,
+    guests: Guests,
+    backend: Backend,
+    has_own_storage: bool,
+}
+
+impl Checks {
+    pub(crate) fn start(
+        store: &ServiceStore,
+        guests: Guests,
+        networks: Networks,
+        config: &Config,
+        context: &Context,
+    ) -> Self {
+        Self {
+            records: RecordCache::start(store, context),
+            ports: PortCache::new(networks),
+            guests,
+            backend: config.metadata.backend,
+            has_own_storage: system_storage::holds_images(config),
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl Checker for Checks {
+    async fn predict(&self, loss: &NodeLoss) -> Result<Vec<Impact>, Status> {
+        let records = self.records.get().await.map_err(EditError::from)?;
+        let observation = self.guests.observe().await.map_err(EditError::from)?;
+        let ports = self.ports.get(&records).await;
+        let prediction = Prediction {
+            loss,
+            records: &records,
+            ports: &ports,
+            hosts: &observation.hosts,
+            is_node_up: &|node| observation.is_node_up(node),
+            has_failed: &|id, record| problems::has_failed(observation.report(id, record).as_ref()),
+            has_quorum: loss.has_quorum(self.backend.name()),
+            has_own_storage: self.has_own_storage,
+        };
+        Ok(prediction.impacts())
+    }
+
+    async fn problems(&self) -> Result<Vec<ResourceProblem>, Status> {
+        let records = self.records.get().await.map_err(EditError::from)?;
+        let observation = self.guests.observe().await.map_err(EditError::from)?;
+        let ports = self.ports.get(&records).await;
+        let mut found = Vec::new();
+        for instance in records.instances.values() {
+            let report = observation.report(instance.id, &instance.record);
+            let host = observation.hosts.get(&instance.record.machine);
+            let is_node_dead = host.is_some_and(|host| host.is_dead);
+            found.extend(problems::broken_reference(instance, &ports));
+            found.extend(problems::failure(instance, report.as_ref(), is_node_dead, &ports));
+        }
+        Ok(found)
+    }
+}
+
+#[cfg(test)]
+mod tests;

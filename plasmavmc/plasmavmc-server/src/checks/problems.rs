@@ -1,0 +1,77 @@
+//! The problems of one instance. This module does no I/O.
+
+use photon_checks::ResourceProblem;
+use photon_records::Stored;
+
+use super::{ports::Ports, records::name_or_id};
+use crate::{
+    metadata::records::{GuestRecord, GuestState, InstanceRecord, NicRecord, Power},
+    reconciler::IO_ERROR,
+};
+
+pub(super) fn has_failed(report: Option<&GuestRecord>) -> bool {
+    report.is_some_and(|report| report.state == GuestState::Failed)
+}
+
+/// Reports an instance that has failed or hangs. A guest that is restarted after a crash is not reported.
+pub(super) fn failure(
+    instance: &Stored<InstanceRecord>,
+    report: Option<&GuestRecord>,
+    is_node_dead: bool,
+    ports: &Ports,
+) -> Option<ResourceProblem> {
+    let Stored { project, id, record, .. } = instance;
+    let name = name_or_id(&record.name, *id);
+    let node = &record.machine;
+    let should_run = record.power == Power::Running;
+    let mut causes = Vec::new();
+    let (state, fix) = match report {
+        Some(GuestRecord { state: GuestState::Failed, reason, is_unresponsive: false, .. }) => {
+            causes.extend(ports.missing(instance).into_iter().map(missing_port_reference));
+            let fix = format!("remove the cause or restore the instance, then: photon vm start {name}");
+            (format!("has failed: {reason}"), fix)
+        }
+        _ if is_node_dead && should_run => {
+            causes.push(format!("node/{node}"));
+            let fix = format!("unless it fails over, an operator must start the node: photon vm show {name}");
+            (format!("is on node {node}, which is down"), fix)
+        }
+        Some(GuestRecord { is_unresponsive: true, reason, .. }) => {
+            // The reason may end with a fix of its own.
+            let reason = reason.split(';').next().unwrap_or_default();
+            let verb = if record.power == Power::Off { "stop" } else { "restart" };
+            (format!("hangs: {reason}"), format!("photon vm {verb} {name} --now"))
+        }
+        Some(GuestRecord { reason, .. }) if should_run && reason == IO_ERROR => {
+            let fix =
+                format!("an operator must free space on node {node}; then check: photon vm show {name}");
+            (format!("is paused: {reason}"), fix)
+        }
+        _ => return None,
+    };
+    let message = format!("instance {name} {state}");
+    let mut problem = ResourceProblem::new("instance-failed", project, &name, message, fix);
+    problem.references = ports.references(instance);
+    problem.causes = causes;
+    Some(problem)
+}
+
+/// Reports an instance whose port has been deleted. The message names the first such port.
+pub(super) fn broken_reference(instance: &Stored<InstanceRecord>, ports: &Ports) -> Option<ResourceProblem> {
+    let missing = ports.missing(instance);
+    let NicRecord { port, mac, .. } = missing.first()?;
+    let name = name_or_id(&instance.record.name, instance.id);
+    let subject = format!("instance {name}");
+    let message = format!("port {port} of instance {name} has been deleted, so the instance cannot start");
+    let fix = format!("photon vm network detach {name} {mac}");
+    let mut problem = ResourceProblem::new("broken-reference", &instance.project, &subject, message, fix);
+    for nic in missing {
+        problem.references.extend([nic.port.to_string(), missing_port_reference(nic)]);
+    }
+    Some(problem)
+}
+
+/// Differs from the port's ID, which the failed instance has as a reference too.
+fn missing_port_reference(nic: &NicRecord) -> String {
+    format!("missing-port/{}", nic.port)
+}
