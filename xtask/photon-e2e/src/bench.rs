@@ -15,7 +15,7 @@ mod page;
 mod plasmavmc;
 mod results;
 mod s3;
-mod sites;
+mod scripted;
 mod start;
 mod udp;
 mod watchers;
@@ -71,6 +71,19 @@ pub(crate) enum Bench {
     /// Measure one node's CPU time at rest with 300 pools, and for adding a site among 200 and 2,000. Needs root
     /// and takes several minutes.
     Sites {
+        /// Write the figures as JSON to this file as well.
+        #[arg(long, value_name = "FILE")]
+        json: Option<PathBuf>,
+    },
+    /// Measure `photon node check` and the CPU time at rest, on three nodes with many instances and objects.
+    /// Needs root and up to 30 GiB of disk space.
+    NodeCheck {
+        /// Number of instances.
+        #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(3..=1_000))]
+        instances: u32,
+        /// Number of objects.
+        #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
+        objects: u32,
         /// Write the figures as JSON to this file as well.
         #[arg(long, value_name = "FILE")]
         json: Option<PathBuf>,
@@ -133,7 +146,14 @@ pub(crate) async fn run(bench: Bench) -> Result<()> {
             (Vec::new(), json)
         }
         Bench::Sites { json } => {
-            sites::measure().await?.into_iter().for_each(results::note_figure);
+            let figures = scripted::measure("large_cloud/sites.sh", Vec::new()).await?;
+            figures.into_iter().for_each(results::note_figure);
+            (Vec::new(), json)
+        }
+        Bench::NodeCheck { instances, objects, json } => {
+            let sizes = vec![("INSTANCES", instances.to_string()), ("OBJECTS", objects.to_string())];
+            let figures = scripted::measure("large_cloud/node_check.sh", sizes).await?;
+            figures.into_iter().for_each(results::note_figure);
             (Vec::new(), json)
         }
         Bench::Record(options) => return page::record(&options),

@@ -2,6 +2,7 @@
 # The sites benchmark. Appends the CPU time of the four servers that load balancers involve to the file `figures`.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../balancing/pebble.sh"
+. "$(dirname "$0")/figures.sh"
 
 # The sites that are measured with each kind of certificate.
 BATCH=20
@@ -12,8 +13,6 @@ mapfile -t servers < <(process n1 '^[^ ]*(fiberlb|flaredb|flashdns|prismnet) ser
 cpu_us() {
     python3 -c 'import sys, time; print(sum(time.clock_gettime_ns(~int(pid) << 3 | 2) for pid in sys.argv[1:]) // 1000)' "${servers[@]}"
 }
-# figure NAME EXPRESSION UNIT
-figure() { jq -nc --arg name "$1" --arg unit "$3" "{\$name, value: ($2), \$unit}" >> figures; }
 
 # measure COMMAND...: sets used_us and elapsed_us.
 measure() {
@@ -32,13 +31,8 @@ at_rest() {
     figure "at rest with $1" "100 * $rest_share" '% of a core'
 }
 
-# call METHOD: sends each line of the input as a request to FiberLB, on one connection.
-call() {
-    jq -r --arg url "https://192.168.1.10:7203/photon.fiberlb.v1.LoadBalancers/$1" --arg token "$(< n1/pki/admin.token)" \
-        '"next", "url \($url)", "cacert n1/pki/ca.crt", "oauth2-bearer \($token)", "fail-with-body", "json \(tojson | tojson)"' |
-        tail -n +2 > requests
-    curl -sS --fail-early --config requests > responses || { tail -c 500 responses >&2 && return 1; }
-}
+# call METHOD
+call() { call_api 7203 "photon.fiberlb.v1.LoadBalancers/$1"; }
 
 # fill_sites FIRST LAST: these are like the sites of add_sites, but the API is faster.
 fill_sites() {
