@@ -95,6 +95,11 @@ impl Resources {
     pub(super) fn check(&self, roster: &[RosterNode], has_quorum: bool, findings: &mut Findings) {
         self.note_failures(has_quorum, findings);
         let distinct = self.distinct();
+        if distinct.values().any(|(source, found)| *source == "sites" && found.kind == "broken-reference") {
+            // FiberLB's notice counts the same unpublished names, for all projects together.
+            let notices = findings.found.keys().filter(|id| id.starts_with("DNS names/fiberlb/"));
+            findings.consequences.extend(notices.cloned());
+        }
         let own = distinct.values().filter(|(_, found)| is_operators(found));
         let mut causes: BTreeSet<_> = own.flat_map(|(_, found)| found.references.iter().cloned()).collect();
         for problem in findings.found.values().map(|finding| &finding.problem) {

@@ -70,3 +70,15 @@ fn failed_check_is_unknown_and_hides_its_reason_from_members() {
     assert!(findings.found["skipped/sites"].problem.message.contains("refused"));
     assert_eq!(resources.of_project("shop")[0].message, "they cannot be checked now");
 }
+
+#[test]
+fn unpublished_name_sends_one_message() {
+    let mut broken = site("default", "shop");
+    broken.kind = "broken-reference".to_owned();
+    let mut findings = Findings::default();
+    findings.add("fiberlb/n1", [warning("DNS names", "fiberlb/n1", "", "")]);
+
+    resources(Ok(vec![broken])).check(&[], true, &mut findings);
+
+    assert_eq!(notified(&findings), ["broken-reference/default/shop"]);
+}
