@@ -251,6 +251,12 @@ impl Disk {
         files
     }
 
+    /// Whether the directory was emptied or unmounted since the disk was opened. Open files still serve their
+    /// blocks, but a restart would not find them.
+    pub fn has_vanished(&self) -> bool {
+        matches!(self.0.dir.join(opening::ID_FILE).try_exists(), Ok(false))
+    }
+
     /// The disk's directory.
     pub fn folder(&self) -> &Path {
         &self.0.dir

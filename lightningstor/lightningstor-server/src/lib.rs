@@ -7,7 +7,8 @@
 //!
 //! [`lightningstor_records`] defines the keys and records, and evaluates bucket and object settings.
 //! `accounting` enforces quotas and budgets. `background` collects garbage, repairs disks, replicates buckets
-//! and delivers events. `api` is the gRPC control API. All processes are peers.
+//! and delivers events. `api` is the gRPC control API, and `checks` predicts the loss of nodes. All
+//! processes are peers.
 //!
 //! To extend the S3 API, start in `s3::codec`. A rule that another protocol would also need belongs in
 //! `objects`.
@@ -26,12 +27,14 @@ mod accounting;
 mod api;
 mod background;
 mod catalog;
+mod checks;
 mod clock;
 mod commits;
 mod config;
 mod metadata;
 mod metrics;
 mod objects;
+mod planted;
 mod s3;
 mod server;
 mod storage;

@@ -54,6 +54,7 @@ use crate::{
         webhooks::{self, Destinations},
     },
     catalog::Catalog,
+    checks::Checks,
     commits::Commits,
     config::{Config, DisksConfig, LifecycleConfig, S3Config},
     metadata::{NAMESPACE, ServiceStore, backends},
@@ -112,6 +113,8 @@ impl Service for LightningStor {
         let disks = Disks::new(local_disks.clone(), cluster.clone(), Peers::new(context.tls.as_deref()));
         let blocks = Blocks::new(disks, config.disks.redundancy.into());
         let location = own_location(&config.registry, &context);
+        let checks =
+            Checks::new(&blocks, &store, config.metadata.backend, &location.address).with_port(&port);
         let peer_reached = Arc::new(Notify::new());
         let is_acting = start_disk_maintenance(
             &config.disks,
@@ -180,6 +183,7 @@ impl Service for LightningStor {
             grpc_server(Arc::new(api), system, placement, recovery, peers, config.server.message_size_max());
         let webhooks =
             WebhooksServer::new(webhooks).max_decoding_message_size(config.server.message_size_max());
+        let grpc = photon_checks::serve(grpc, Arc::new(checks), projects.clone());
         let s3 = s3_server(objects, projects.clone(), &config.s3, &context);
         Ok(Started::new(grpc.service(webhooks)).open(port, s3).tokens(Arc::new(projects)))
     }

@@ -65,10 +65,20 @@ impl TestCluster {
     /// Restarts the cluster in the same directory with its first `disk_count` disks, which may be more or
     /// fewer than before.
     pub(crate) async fn restart(self, disk_count: usize, code: ErasureCode) -> Self {
+        self.restart_with_full_disk(disk_count, code, None).await
+    }
+
+    /// Like [`Self::restart`], but the disk at index `full_disk` then has no free space.
+    pub(crate) async fn restart_with_full_disk(
+        self,
+        disk_count: usize,
+        code: ErasureCode,
+        full_disk: Option<usize>,
+    ) -> Self {
         let Self { store, commits, blocks, dir, _tasks: mut tasks, .. } = self;
         tasks.shutdown().await;
         drop((store, commits, blocks));
-        Self::open(dir, disk_count, code, None).await
+        Self::open(dir, disk_count, code, full_disk).await
     }
 
     async fn open(dir: TempDir, disk_count: usize, code: ErasureCode, full_disk: Option<usize>) -> Self {

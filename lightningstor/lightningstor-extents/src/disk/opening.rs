@@ -17,6 +17,8 @@ use crate::{
     writer::UNSYNCED_PAGES_MAX,
 };
 
+pub(super) const ID_FILE: &str = "id";
+
 pub(super) fn lock_dir(dir: &Path) -> Result<Flock<File>, OpenError> {
     let path = dir.join("lock");
     let file = File::create(&path).map_err(|source| OpenError::Io { path, source })?;
@@ -25,7 +27,7 @@ pub(super) fn lock_dir(dir: &Path) -> Result<Flock<File>, OpenError> {
 }
 
 pub(super) fn load_or_create_id(dir: &Path) -> io::Result<DiskId> {
-    let path = dir.join("id");
+    let path = dir.join(ID_FILE);
     match fs::read(&path) {
         Ok(contents) => {
             let id = contents.try_into().map_err(|_contents| io::Error::other("the file `id` is damaged"))?;

@@ -20,7 +20,7 @@ use crate::{
     storage::{
         blocks::Blocks,
         placement::{Census, ErasureCode, Obstacle, Scheme},
-        survey::{CensusCache, Survey},
+        survey::{CensusCache, Survey, UNCOUNTED},
     },
 };
 
@@ -29,7 +29,6 @@ const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
 /// How long a request for maintenance waits for a node that has just returned.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(4);
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(500);
-const UNCOUNTED: &str = "the disks differ in too many blocks to check them in time; wait until `photon storage status` shows that the repair is done";
 
 /// Implements the `Placement` gRPC service.
 #[derive(Debug)]
@@ -69,7 +68,7 @@ impl PlacementApi {
         if view.disks_at(address).len() == view.ids.len() {
             return Ok(());
         }
-        let census = self.census.census(self.blocks.disks(), survey).await;
+        let census = self.census.census(&self.blocks, survey).await;
         let loss = model.loss(&census, absent);
         if loss.unreadable_bytes == 0 && !loss.affects_new_data {
             return if model.is_counted(&census) {
@@ -137,7 +136,7 @@ impl Placement for PlacementApi {
         let survey = self.survey().await?;
         let taken_at = Instant::now();
         let Survey { view, model, .. } = &survey;
-        let health = model.health(&self.census.census(self.blocks.disks(), &survey).await);
+        let health = model.health(&self.census.census(&self.blocks, &survey).await);
         let findings = findings(&survey, &health);
         let mut warnings: Vec<_> =
             findings.iter().map(|finding| format!("{}; {}", finding.problem, finding.fix)).collect();
@@ -230,7 +229,7 @@ impl Placement for PlacementApi {
             }
             absent.extend(disks);
         }
-        let census = self.census.census(self.blocks.disks(), &survey).await;
+        let census = self.census.census(&self.blocks, &survey).await;
         if !survey.model.is_counted(&census) {
             return Err(Status::failed_precondition(UNCOUNTED));
         }

@@ -26,13 +26,17 @@ use photon_runtime::feature_level::FeatureGate;
 use tokio::sync::watch;
 use tonic::Status;
 
-pub(crate) use self::presence::is_lost;
 use self::{
     inspection::Inspection,
     inventory::{DataBatch, Inventory, OrphanTotals, confirm_orphans},
     names::resolve_names,
     probe::Probe,
-    records::RecordScanner,
+};
+pub(crate) use self::{
+    inspection::block_runs,
+    names::{BucketName, buckets, parse_object_path},
+    presence::is_lost,
+    records::{RecordScanner, ScannedRecord},
 };
 use crate::{
     background::{health, throttle::Throttle},
@@ -91,6 +95,7 @@ impl Doctor {
     ) -> Result<Findings, StoreError> {
         let mut probe = Probe::new(self.disks.clone(), throttle);
         probe.ping_disks().await;
+        probe.load_known_damage().await;
         let mut inspection = Inspection::new(self.store.clone(), probe, self.recheck_delay, progress);
         let mut inventory = Inventory::new(&self.disks);
         let mut orphans = OrphanTotals::default();
@@ -184,4 +189,4 @@ impl Doctor {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -42,7 +42,9 @@ pub(crate) async fn report(
     while !stop.is_cancelled() {
         let view = disks.cluster().view();
         let own = || view.disks.iter().filter(|(_, info)| info.address == address);
-        match own().find(|(disk, info)| !disks.is_local(**disk) && info.record.failure.is_none()) {
+        let is_present =
+            |disk| disks.local().iter().any(|local| local.id() == disk && !local.disk().has_vanished());
+        match own().find(|(disk, info)| !is_present(**disk) && info.record.failure.is_none()) {
             Some((disk, _)) => missing.warn(
                 format!("disk {disk} is missing"),
                 format!(

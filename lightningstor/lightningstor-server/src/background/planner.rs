@@ -109,7 +109,7 @@ impl Planner {
                 && view.index_of(disk).is_some_and(|disk| !survey.model.disks[disk].responds())
         };
         let is_incomplete = view.readable_disks().any(is_unanswered);
-        let census = self.census.census(disks, &survey).await;
+        let census = self.census.census(&self.blocks, &survey).await;
         let Ok(findings) = spawn_blocking(move || findings(&survey, &survey.model.health(&census))).await
         else {
             return Ok(false);
@@ -120,7 +120,7 @@ impl Planner {
 }
 
 /// Returns a new record of the scheme, if the nodes' settings or the stored data call for one.
-fn next_scheme(Survey { view, model, configured_codes }: &Survey) -> Option<SchemeRecord> {
+fn next_scheme(Survey { view, model, configured_codes, .. }: &Survey) -> Option<SchemeRecord> {
     let readable = view.readable_disks().filter_map(|disk| view.index_of(disk));
     let codes: Vec<_> = readable.map(|disk| configured_codes[disk]).collect::<Option<_>>()?;
     let votes = |code: ErasureCode| codes.iter().filter(|other| **other == code).count();

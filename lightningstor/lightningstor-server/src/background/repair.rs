@@ -160,6 +160,7 @@ impl Repair {
             // If all disks respond, retrying cannot help.
             Err(error) if self.blocks.all_disks_respond() => {
                 disk.counts().unrepairable.inc();
+                self.blocks.record_failed_read();
                 tracing::warn!(error = %chain(&error), "a block cannot be restored");
                 return Ok(());
             }

@@ -18,7 +18,7 @@ use photon_projects::{DEFAULT_PROJECT, SYSTEM_ACCOUNT, SYSTEM_PROJECT};
 use photon_runtime::SealingError;
 use uuid::Uuid;
 
-pub(crate) use self::layout::is_system_object;
+pub(crate) use self::layout::{image_id, is_system_object};
 use crate::{
     accounting::resource_counts::Kind,
     catalog::{Bucket, Catalog},

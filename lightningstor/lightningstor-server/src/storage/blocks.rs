@@ -78,6 +78,11 @@ impl Blocks {
         Self { disks, configured_code, repair_hints: Arc::default(), has_failed_read: Arc::default() }
     }
 
+    /// Prompts a check for lost objects.
+    pub(crate) fn record_failed_read(&self) {
+        self.has_failed_read.store(true, Ordering::Relaxed);
+    }
+
     /// Whether a read has failed since the last call.
     pub(crate) fn take_failed_read(&self) -> bool {
         self.has_failed_read.swap(false, Ordering::Relaxed)

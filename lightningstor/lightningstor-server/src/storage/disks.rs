@@ -267,6 +267,11 @@ impl Disks {
     }
 }
 
+/// The blocks that an inventory reports as damaged.
+pub(crate) fn damaged_blocks(inventory: &v1::GetInventoryResponse) -> Vec<BlockId> {
+    inventory.damaged_blocks.iter().filter_map(|block| block_id(block).ok()).collect()
+}
+
 fn delete_request(disk: DiskId, data: &[DataId]) -> v1::DeleteDataRequest {
     let data_ids = data.iter().map(|data| Bytes::copy_from_slice(&data.0)).collect();
     v1::DeleteDataRequest { disk_id: id_bytes(disk), data_ids }

@@ -7,7 +7,8 @@
 //! identified by their index in the [`Topology`].
 //!
 //! An [`Upload`] places a new block. A [`Model`] adds what the disks hold, and decides everything else: the
-//! next map (`plan`), each block's repair (`repair`), and what survives a failure (`health`).
+//! next map (`plan`), each block's repair (`repair`), its protection (`health`), and what survives a
+//! failure (`loss`).
 //!
 //! # Invariants
 //! - No disk has two slots of a group. Neither does a node or zone, if the cluster has enough of them.
@@ -17,6 +18,7 @@
 
 mod erasure;
 mod health;
+mod loss;
 mod map;
 mod model;
 mod plan;
@@ -29,6 +31,7 @@ mod upload;
 
 pub(crate) use erasure::{CodeError, ErasureCode};
 pub(crate) use health::{Census, Health};
+pub(crate) use loss::{Effect, Loss, Power};
 pub(crate) use map::{GROUPS, Group, Map, SLOTS, Slot, group_of};
 pub(crate) use model::{Cohort, Contact, Contents, DiskSpace, Holding, Model, Obstacle, Tally};
 pub(crate) use plan::Shortage;

@@ -1,6 +1,7 @@
 //! Builds the placement [`Model`] from the disks' inventories. The cost does not depend on the stored data.
 
 mod census;
+mod damage;
 mod listing;
 
 use std::{
@@ -14,11 +15,15 @@ use lightningstor_extents::{BlockId, DataId, Options};
 use lightningstor_proto::v1::ShardTotal;
 use tokio::time::{sleep, timeout};
 
-pub(crate) use self::{census::CensusCache, listing::Listing};
+pub(crate) use self::{
+    census::{CensusCache, UNCOUNTED},
+    damage::Damage,
+    listing::Listing,
+};
 use crate::storage::{
     blocks::Blocks,
     cluster::View,
-    disks::Disks,
+    disks::{Disks, damaged_blocks},
     placement::{Contact, Contents, DiskSpace, ErasureCode, GROUPS, Holding, Model, State, Tally},
     shards::ShardId,
 };
@@ -35,6 +40,7 @@ pub(crate) struct Survey {
     pub(crate) model: Model,
     /// The `disks.redundancy` of each disk's process, if it is known.
     pub(crate) configured_codes: Vec<Option<ErasureCode>>,
+    pub(crate) damage: Arc<Damage>,
 }
 
 #[derive(Debug, Default)]
@@ -42,6 +48,8 @@ struct Report {
     space: DiskSpace,
     totals: Vec<ShardTotal>,
     configured_code: Option<ErasureCode>,
+    damaged: Vec<BlockId>,
+    has_more_damage: bool,
 }
 
 impl Survey {
@@ -73,8 +81,15 @@ impl Survey {
             }
         }
         let map = Arc::clone(&view.indexed_map);
-        let model = Model::new(view.topology.clone(), map, blocks.scheme(&view), disks, groups.into());
-        Self { view, model, configured_codes: reports.iter().map(|report| report.configured_code).collect() }
+        let mut model = Model::new(view.topology.clone(), map, blocks.scheme(&view), disks, groups.into());
+        let damage = Arc::new(Damage::new(&reports));
+        model.damaged_groups = damage.groups();
+        Self {
+            view,
+            model,
+            damage,
+            configured_codes: reports.iter().map(|report| report.configured_code).collect(),
+        }
     }
 }
 
@@ -91,6 +106,8 @@ async fn fetch(blocks: &Blocks, view: &View, index: usize, is_included: bool) ->
             report.space.contact = Contact::Current;
             report.space.used_bytes = inventory.totals.iter().map(|total| total.bytes).sum();
             report.space.free_bytes = inventory.free_bytes;
+            report.damaged = damaged_blocks(&inventory);
+            report.has_more_damage = inventory.has_more_damage;
             report.totals = inventory.totals;
             let own_code = disks.is_local(disk).then(|| blocks.configured_code());
             report.configured_code = ErasureCode::from_name(&inventory.configured_scheme).or(own_code);

@@ -223,6 +223,7 @@ impl Inspection {
             return Ok(());
         }
         sleep(self.recheck_delay).await;
+        self.probe.load_known_damage().await;
         self.is_rechecking = true;
         for path in std::mem::take(&mut self.rechecks) {
             // Skip objects that have been deleted since.
@@ -238,7 +239,7 @@ impl Inspection {
 }
 
 /// Returns the first block and the block count for each data ID of an object.
-pub(super) fn block_runs(head: &Head) -> Vec<(ShardId, u32)> {
+pub(crate) fn block_runs(head: &Head) -> Vec<(ShardId, u32)> {
     let run = |(data, stored): (DataId, &StoredData)| {
         let blocks = stored.bytes.div_ceil(u64::from(stored.block_bytes.max(1)));
         let first = ShardId { data, number: 0, code: stored.code().into(), shard: 0 };

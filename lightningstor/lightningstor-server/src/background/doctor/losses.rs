@@ -1,7 +1,8 @@
 //! Reports objects that cannot be read, without waiting for an operator to run a check.
 //!
 //! The leader checks after the disks or their placement change, and any process after one of its reads
-//! fails. Only the presence of blocks is checked. The check repeats until no object is lost.
+//! fails. No data is read: a shard counts if it is present and not known to be damaged. The check repeats
+//! until no object is lost.
 
 use std::time::Duration;
 
@@ -78,7 +79,8 @@ impl Doctor {
     }
 
     async fn describe_losses(&self) -> Result<Option<String>, StoreError> {
-        let probe = Probe::new(self.disks.clone(), None);
+        let mut probe = Probe::new(self.disks.clone(), None);
+        probe.load_known_damage().await;
         let progress = watch::Sender::default();
         let mut inspection = Inspection::new(self.store.clone(), probe, self.recheck_delay, progress);
         let mut empty_batch = Inventory::new(&self.disks).next(0).await;

@@ -31,7 +31,7 @@ pub(super) async fn resolve_names(
         let path = upload.and_then(|upload| uploads.get(&upload)).unwrap_or(&lost.path);
         let (bucket, key) = parse_object_path(path).unwrap_or_default();
         UnreadableObject {
-            bucket: buckets.get(&bucket).cloned().unwrap_or_default(),
+            bucket: buckets.get(&bucket).map(|bucket| bucket.name.clone()).unwrap_or_default(),
             key,
             version: if upload.is_none() { lost.version.to_string() } else { String::new() },
             upload_id: upload.map(|upload| upload.to_string()).unwrap_or_default(),
@@ -45,19 +45,27 @@ fn upload_id_of_part(path: &str) -> Option<Uuid> {
 }
 
 /// Extracts the bucket ID and object key from the record key of an object, version or upload.
-fn parse_object_path(path: &str) -> Option<(Uuid, String)> {
+pub(crate) fn parse_object_path(path: &str) -> Option<(Uuid, String)> {
     let (kind, rest) = path.strip_prefix(keys::PREFIX)?.split_once('/')?;
     let (bucket, key) = rest.split_once('/')?;
     let key = if kind == "objects" { key.to_owned() } else { keys::key_of_version(key) };
     Some((bucket.parse().ok()?, key))
 }
 
-async fn buckets(store: &ServiceStore) -> Result<BTreeMap<Uuid, String>, StoreError> {
+/// A bucket's name and the ID of its project.
+#[derive(Debug)]
+pub(crate) struct BucketName {
+    pub(crate) name: String,
+    pub(crate) project: String,
+}
+
+pub(crate) async fn buckets(store: &ServiceStore) -> Result<BTreeMap<Uuid, BucketName>, StoreError> {
     let mut buckets = BTreeMap::new();
     let mut records = store.stream_under(keys::BUCKETS);
     while let Some(record) = records.try_next().await? {
         let bucket: BucketRecord = record.decode()?;
-        buckets.insert(bucket.id, record.key[keys::BUCKETS.len()..].to_owned());
+        let name = record.key[keys::BUCKETS.len()..].to_owned();
+        buckets.insert(bucket.id, BucketName { name, project: bucket.project });
     }
     Ok(buckets)
 }

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt as _, stream::FuturesUnordered};
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use lightningstor_extents::{BlockId, DiskId};
 use tokio::time::timeout;
 
@@ -13,7 +13,7 @@ use crate::{
     background::throttle::Throttle,
     storage::{
         cluster::View,
-        disks::{DiskError, Disks},
+        disks::{DiskError, Disks, damaged_blocks},
         placement::{ErasureCode, Group},
         shards::ShardId,
     },
@@ -72,6 +72,24 @@ impl Probe {
     pub(super) async fn ping_disks(&mut self) {
         let view = self.disks.cluster().view();
         self.run_queries(view.disks.keys().map(|disk| (*disk, Vec::new())).collect(), 0).await;
+    }
+
+    /// Fetches the damage that reads have found, so that a check of presence does not count those shards.
+    pub(super) async fn load_known_damage(&mut self) {
+        if self.throttle.is_some() {
+            return;
+        }
+        self.damaged.clear();
+        let view = self.disks.cluster().view();
+        let responsive: Vec<_> =
+            view.readable_disks().filter(|disk| !self.disks.is_unresponsive(*disk)).collect();
+        let requests = responsive.iter().map(|disk| with_timeout(self.disks.inventory(*disk)));
+        let inventories = join_all(requests).await;
+        for (disk, inventory) in responsive.into_iter().zip(inventories) {
+            if let Ok(Some(inventory)) = inventory {
+                self.damaged.extend(damaged_blocks(&inventory).into_iter().map(|block| (disk, block)));
+            }
+        }
     }
 
     /// Probes blocks, each identified by one of its shards.
@@ -137,7 +155,12 @@ impl Probe {
     }
 
     /// Runs the queries concurrently, and returns each block's presence bitmap.
-    async fn run_queries(&mut self, queries: Queries, blocks: usize) -> Vec<u8> {
+    async fn run_queries(&mut self, mut queries: Queries, blocks: usize) -> Vec<u8> {
+        if self.throttle.is_none() {
+            for (disk, shards) in &mut queries {
+                shards.retain(|(.., id)| !self.damaged.contains(&(*disk, *id)));
+            }
+        }
         let mut bits = vec![0_u8; blocks];
         let disks = &self.disks;
         let throttle = self.throttle.as_ref();

@@ -12,7 +12,7 @@ const VALUE_PREFIX_BYTES: usize = 1 << 10;
 
 /// A record, decoded as far as the integrity check needs.
 #[derive(Debug)]
-pub(super) enum ScannedRecord {
+pub(crate) enum ScannedRecord {
     /// A current or noncurrent object version.
     Object(Box<Head>),
     /// A part of a multipart upload.
@@ -28,7 +28,7 @@ pub(super) enum ScannedRecord {
 
 /// Scans all records in key order, at one revision unless that revision is compacted during the scan.
 #[derive(Debug)]
-pub(super) struct RecordScanner<'a> {
+pub(crate) struct RecordScanner<'a> {
     store: &'a ServiceStore,
     scan: Scan,
     token: Option<Token>,
@@ -38,12 +38,17 @@ pub(super) struct RecordScanner<'a> {
 
 impl<'a> RecordScanner<'a> {
     pub(super) fn new(store: &'a ServiceStore) -> Self {
-        let scan = Scan { value_bytes_max: Some(VALUE_PREFIX_BYTES), ..Scan::under(keys::PREFIX) };
+        Self::under(store, keys::PREFIX)
+    }
+
+    /// Scans only the records with this prefix.
+    pub(crate) fn under(store: &'a ServiceStore, prefix: &str) -> Self {
+        let scan = Scan { value_bytes_max: Some(VALUE_PREFIX_BYTES), ..Scan::under(prefix) };
         Self { store, scan, token: None, has_ended: false, is_consistent: true }
     }
 
     /// Returns the next page, or `None` at the end.
-    pub(super) async fn next(&mut self) -> Result<Option<Vec<Record>>, StoreError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<Record>>, StoreError> {
         if self.has_ended {
             return Ok(None);
         }
@@ -62,7 +67,7 @@ impl<'a> RecordScanner<'a> {
     }
 
     /// Decodes a scanned record, fetching its whole value if the prefix is not enough.
-    pub(super) async fn decode(&mut self, record: &Record) -> Result<ScannedRecord, StoreError> {
+    pub(crate) async fn decode(&mut self, record: &Record) -> Result<ScannedRecord, StoreError> {
         if let Some(decoded) = ScannedRecord::parse(&record.key, &record.value) {
             return Ok(decoded);
         }

@@ -15,12 +15,12 @@ use crate::{
         records::{BucketRecord, GarbageRecord},
     },
     storage::{blocks::Block, placement::ErasureCode},
-    test_cluster::TestCluster,
+    test_cluster::{TestCluster, wait_for},
 };
 
 const BUCKET: Uuid = Uuid::from_u128(1);
 
-async fn put(cluster: &TestCluster, key: String, value: Bytes) {
+pub(crate) async fn put(cluster: &TestCluster, key: String, value: Bytes) {
     let writes = vec![Write::Put { key, value }];
     cluster.commits.commit(Change { writes, ..Change::default() }).await.unwrap();
 }
@@ -33,7 +33,7 @@ async fn cluster_with_bucket(disks: usize, code: ErasureCode) -> TestCluster {
     cluster
 }
 
-fn head(block: Block) -> Bytes {
+pub(crate) fn head(block: Block) -> Bytes {
     let bytes = block.bytes as u64;
     let data_id = Bytes::copy_from_slice(&block.data.0);
     let stored = StoredData {
@@ -134,6 +134,19 @@ async fn findings_after_loss(cluster: &TestCluster, disks: usize, data: DataId) 
         }
     }
     panic!("the check never reported {disks} disks with missing shards")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unrepairable_damage_is_reported_without_reading_data() {
+    let cluster = cluster_with_bucket(1, ErasureCode::Copies).await;
+    write(&cluster, "a").await;
+
+    std::fs::write(cluster.disks()[0].disk().folder().join("00000001.extent"), "").unwrap();
+
+    wait_for("the scrub prompts a check", || cluster.blocks.take_failed_read()).await;
+    let (findings, _) = examine(&cluster, 1_000, None).await;
+    assert_eq!(findings.unreadable_objects, 1);
+    assert_eq!(findings.disks[0].damaged_blocks, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

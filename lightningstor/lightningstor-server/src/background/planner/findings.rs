@@ -28,7 +28,7 @@ pub(crate) fn findings(survey: &Survey, health: &Health) -> Vec<Finding> {
 }
 
 fn redundancy(Survey { model, .. }: &Survey, health: &Health) -> Option<Finding> {
-    if health.degraded_bytes + health.unreadable_bytes == 0 {
+    if health.degraded_bytes + health.unreadable_bytes == 0 || crate::planted::has("upload-to-one-node") {
         return None;
     }
     let problem = "some objects are degraded: they survive fewer failures than their scheme promises";
@@ -75,7 +75,7 @@ fn space(Survey { view, model, .. }: &Survey) -> Option<Finding> {
     Some(finding(HEADROOM, &problem, fix))
 }
 
-fn scheme(Survey { view, model, configured_codes }: &Survey) -> Option<Finding> {
+fn scheme(Survey { view, model, configured_codes, .. }: &Survey) -> Option<Finding> {
     let name = model.scheme.code.name();
     if let Some(obstacle) = model.obstacle() {
         let (reason, fix) = match obstacle {

@@ -17,10 +17,15 @@ pub(crate) fn is_system_object(key: &str) -> bool {
     }
 }
 
+/// The ID of the image that a key belongs to.
+pub(crate) fn image_id(key: &str) -> Option<&str> {
+    let (id, "disk" | "kernel" | "initrd") = key.split_once('/')? else { return None };
+    Some(id)
+}
+
 /// The time in the ID of the image that a key belongs to.
 pub(super) fn image_created_unix_ms(key: &str) -> Option<u64> {
-    let (id, "disk" | "kernel" | "initrd") = key.split_once('/')? else { return None };
-    let id = Uuid::try_parse(id).ok().filter(|id| id.get_version_num() == 7)?;
+    let id = Uuid::try_parse(image_id(key)?).ok().filter(|id| id.get_version_num() == 7)?;
     let (seconds, nanoseconds) = id.get_timestamp()?.to_unix();
     Some(seconds * 1_000 + u64::from(nanoseconds / 1_000_000))
 }

@@ -3,7 +3,7 @@
 //! A read tries the disks that the map assigns, local ones first, and reconstructs missing shards. Before it
 //! fails, it asks every disk for every shard of every code.
 
-use std::{collections::BTreeMap, ops::Range, sync::atomic::Ordering, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use bytes::Bytes;
 use futures::{
@@ -59,7 +59,7 @@ impl Blocks {
         let range = range.start.min(block.bytes)..range.end.min(block.bytes);
         let result =
             self.read_selection(block.shard(0), &Selection::Range { block_bytes: block.bytes, range }).await;
-        result.inspect_err(|_error| self.has_failed_read.store(true, Ordering::Relaxed))
+        result.inspect_err(|_error| self.record_failed_read())
     }
 
     /// Reads the whole block that a shard belongs to. Zeros may follow it.
@@ -106,11 +106,23 @@ impl Blocks {
 
     /// Asks the disks for their pieces of a block. A short search skips the unresponsive ones.
     pub(crate) async fn search(&self, view: &View, id: ShardId, search_timeout: Duration) -> Vec<Piece> {
+        self.search_all(view, &[id], search_timeout).await.swap_remove(0)
+    }
+
+    /// Like [`Self::search`] for each of several blocks, with one request per disk.
+    pub(crate) async fn search_all(
+        &self,
+        view: &View,
+        ids: &[ShardId],
+        search_timeout: Duration,
+    ) -> Vec<Vec<Piece>> {
         let mut shards = Vec::new();
-        for code in ErasureCode::ALL {
-            shards.extend(code.shards().map(|shard| ShardId { code, shard, ..id }));
+        for (index, id) in ids.iter().enumerate() {
+            for code in ErasureCode::ALL {
+                shards.extend(code.shards().map(|shard| (index, ShardId { code, shard, ..*id })));
+            }
         }
-        let blocks: Vec<_> = shards.iter().map(|shard| shard.on_disk()).collect();
+        let blocks: Vec<_> = shards.iter().map(|(_, shard)| shard.on_disk()).collect();
         let find = async |disk: usize| {
             let is_skipped = view.topology.members()[disk].state == State::Offline
                 || search_timeout <= SHARD_READ_TIMEOUT && self.disks.is_unresponsive(view.ids[disk]);
@@ -119,11 +131,13 @@ impl Blocks {
             }
             timeout(search_timeout, self.disks.find(view.ids[disk], &blocks)).await.ok()?.ok()
         };
-        let mut pieces = Vec::new();
+        let mut pieces = vec![Vec::new(); ids.len()];
         for (disk, presence) in join_all((0..view.ids.len()).map(&find)).await.into_iter().enumerate() {
             let present =
                 shards.iter().zip(presence.unwrap_or_default()).filter(|(_, is_present)| *is_present);
-            pieces.extend(present.map(|(shard, _)| shard.piece(disk)));
+            for ((index, shard), _) in present {
+                pieces[*index].push(shard.piece(disk));
+            }
         }
         pieces
     }

@@ -12,7 +12,7 @@ use super::{Block, BlockError, Blocks};
 use crate::storage::{
     cluster::View,
     disks::DiskError,
-    placement::{Condition, ErasureCode, Piece, Rejection, State, Upload},
+    placement::{Condition, ErasureCode, GROUPS, Piece, Rejection, State, Upload},
 };
 
 /// How long a write waits for a further disk once the block is durable.
@@ -39,6 +39,32 @@ impl Blocks {
         code: ErasureCode,
         block_bytes: usize,
     ) -> Upload<'a> {
+        let conditions = self.conditions(view, code, block_bytes);
+        Upload::new(&view.topology, &view.indexed_map, group, code, conditions)
+    }
+
+    /// Checks that every group would take a block, with each disk in the condition that `suppose` returns.
+    pub(crate) fn check_uploads(
+        &self,
+        view: &View,
+        block_bytes: usize,
+        suppose: impl Fn(usize, Condition) -> Condition,
+    ) -> Result<(), Rejection> {
+        let codes = [self.scheme(view).target(&view.topology), ErasureCode::Copies];
+        let [as_target, as_copies] = codes.map(|code| {
+            let actual = self.conditions(view, code, block_bytes).into_iter().enumerate();
+            let supposed: Vec<_> = actual.map(|(disk, condition)| suppose(disk, condition)).collect();
+            move |group| {
+                Upload::new(&view.topology, &view.indexed_map, group, code, supposed.clone()).next_writes()
+            }
+        });
+        for group in 0..GROUPS {
+            as_target(group).or_else(|_rejection| as_copies(group))?;
+        }
+        Ok(())
+    }
+
+    fn conditions(&self, view: &View, code: ErasureCode, block_bytes: usize) -> Vec<Condition> {
         let piece_bytes = code.shard_bytes(block_bytes) as u64;
         let conditions = view.ids.iter().zip(view.topology.members()).map(|(disk, member)| {
             if member.state == State::Offline || !self.disks.is_writable(*disk) {
@@ -47,7 +73,7 @@ impl Blocks {
             let free_bytes = self.disks.upload_bytes(*disk, piece_bytes).unwrap_or(piece_bytes);
             if free_bytes < piece_bytes { Condition::Full } else { Condition::Ready { free_bytes } }
         });
-        Upload::new(&view.topology, &view.indexed_map, group, code, conditions.collect())
+        conditions.collect()
     }
 
     async fn write_pieces(&self, block: Block, data: &Bytes) -> Result<(), BlockError> {

@@ -1,7 +1,7 @@
 //! A disk's totals per placement group, which each write and deletion updates. Comparing them with other
 //! disks' shows missing and misplaced blocks without a walk of any index.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use lightningstor_extents::{BlockId, BlockObserver, BlockSize};
 use lightningstor_proto::v1::ShardTotal;
@@ -16,6 +16,8 @@ pub(super) struct Inventory(Mutex<Totals>);
 struct Totals {
     /// By `ShardTotal`'s group and kind.
     tallies: BTreeMap<(u32, u32), Tally>,
+    /// Blocks that failed a read and have not been replaced. The tallies include them.
+    damaged: BTreeSet<BlockId>,
     bytes: u64,
     version: u64,
 }
@@ -23,7 +25,12 @@ struct Totals {
 impl Inventory {
     pub(super) fn new() -> Self {
         // A random start makes the other processes notice a restart.
-        Self(Mutex::new(Totals { tallies: BTreeMap::new(), bytes: 0, version: rand::random() }))
+        Self(Mutex::new(Totals {
+            tallies: BTreeMap::new(),
+            damaged: BTreeSet::new(),
+            bytes: 0,
+            version: rand::random(),
+        }))
     }
 
     pub(super) fn version(&self) -> u64 {
@@ -48,6 +55,22 @@ impl Inventory {
             .collect()
     }
 
+    /// Returns whether the block's state changed.
+    pub(super) fn set_damaged(&self, id: BlockId, is_damaged: bool) -> bool {
+        let mut totals = self.0.lock();
+        let has_changed = if is_damaged { totals.damaged.insert(id) } else { totals.damaged.remove(&id) };
+        totals.version = totals.version.wrapping_add(has_changed.into());
+        has_changed
+    }
+
+    pub(super) fn damaged(&self, limit: usize) -> Vec<BlockId> {
+        self.0.lock().damaged.iter().copied().take(limit).collect()
+    }
+
+    pub(super) fn damaged_count(&self) -> usize {
+        self.0.lock().damaged.len()
+    }
+
     fn update(&self, id: BlockId, size: BlockSize, apply: fn(u64, u64) -> u64) {
         let Some(shard) = ShardId::from_block_id(id) else { return };
         let kind = if shard.is_manifest() { id.index } else { id.index - shard.number };
@@ -69,6 +92,7 @@ impl BlockObserver for Inventory {
 
     fn removed(&self, id: BlockId, size: BlockSize) {
         self.update(id, size, u64::wrapping_sub);
+        self.set_damaged(id, false);
     }
 }
 

@@ -26,6 +26,8 @@ use crate::{
 const DELETION_TTL: Duration = Duration::from_secs(600);
 /// The maximum number of damaged files reported.
 const DAMAGED_FILES_MAX: usize = 5;
+/// The maximum number of damaged blocks reported.
+const DAMAGED_BLOCKS_MAX: usize = 10_000;
 /// The maximum number of blocks returned per page.
 const PAGE_BLOCKS_MAX: usize = 10_000;
 /// The maximum number of blocks scanned per page.
@@ -42,6 +44,7 @@ pub(crate) struct LocalDisk {
     repair_queue: Arc<RepairQueue>,
     counts: DiskCounts,
     inventory: Arc<Inventory>,
+    new_damage: Arc<Notify>,
     /// The space for uploads at the last measurement, less the writes since.
     upload_bytes: Arc<AtomicU64>,
     pub(super) releasing: Arc<Releasing>,
@@ -68,6 +71,7 @@ impl LocalDisk {
             repair_queue: Arc::default(),
             counts: DiskCounts::default(),
             inventory,
+            new_damage: Arc::default(),
             upload_bytes: Arc::default(),
             releasing: Arc::default(),
         }
@@ -124,7 +128,32 @@ impl LocalDisk {
 
     pub(super) fn inventory(&self) -> GetInventoryResponse {
         let free_bytes = self.disk.space().map_or(0, |space| space.available_bytes + space.reclaimable_bytes);
-        GetInventoryResponse { totals: self.inventory.totals(), free_bytes, configured_scheme: String::new() }
+        let damaged = self.inventory.damaged(DAMAGED_BLOCKS_MAX);
+        GetInventoryResponse {
+            totals: self.inventory.totals(),
+            free_bytes,
+            configured_scheme: String::new(),
+            damaged_blocks: damaged.into_iter().map(super::block_message).collect(),
+            has_more_damage: self.inventory.damaged_count() > DAMAGED_BLOCKS_MAX,
+        }
+    }
+
+    /// Whether a damaged block has not been replaced yet.
+    pub(crate) fn has_damage(&self) -> bool {
+        self.inventory.damaged_count() > 0
+    }
+
+    /// Waits until a read has found new damage since the last wait.
+    pub(crate) async fn wait_for_damage(&self) {
+        self.new_damage.notified().await;
+    }
+
+    /// Reads a whole block, and returns the number of bytes read. An earlier failure may have been transient,
+    /// so success clears it.
+    pub(crate) async fn scrub(&self, block: BlockId) -> usize {
+        let Ok(data) = self.read(block, 0..usize::MAX).await else { return 0 };
+        self.inventory.set_damaged(block, false);
+        data.len()
     }
 
     pub(crate) fn repair_queue(&self) -> &RepairQueue {
@@ -153,6 +182,7 @@ impl LocalDisk {
         }
         self.upload_bytes.update(Ordering::Relaxed, Ordering::Relaxed, |left| left.saturating_sub(bytes));
         self.disk.write(block, data).await.map_err(|error| self.count_error(error.into()))?;
+        self.inventory.set_damaged(block, false);
         // The data may have been deleted during the write.
         if is_moved && self.was_deleted(block.data) {
             self.disk.delete(vec![block]).await?;
@@ -195,6 +225,13 @@ impl LocalDisk {
         let result = result.map_err(|error| self.count_error(error.into()));
         if result == Err(DiskError::Damaged) {
             tracing::error!(%block, disk = %self.id(), "a block is damaged");
+            if self.inventory.set_damaged(block, true) {
+                self.new_damage.notify_one();
+            }
+            // The block may have been deleted during the read.
+            if !self.has(block) {
+                self.inventory.set_damaged(block, false);
+            }
             if self.repair_queue.add_damaged(block) {
                 self.counts.damaged.inc();
             }

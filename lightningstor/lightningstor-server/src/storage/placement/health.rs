@@ -1,4 +1,4 @@
-//! How well the stored data is protected, and what would be unreadable or lost without some disks.
+//! How well the stored data is protected.
 
 use std::collections::BTreeMap;
 
@@ -25,20 +25,9 @@ pub(crate) struct Health {
     pub(crate) is_estimate: bool,
 }
 
-/// The effect of losing some disks.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Loss {
-    /// Data that is unreadable without these disks and the silent ones.
-    pub(crate) unreadable_bytes: u64,
-    /// Data that stays unreadable when the silent disks return.
-    pub(crate) lost_bytes: u64,
-    /// Data that is uploaded before these disks fail could be unreadable too.
-    pub(crate) affects_new_data: bool,
-}
-
 impl Model {
     /// A group's cohorts. If all disks of its copies are silent, it is assumed to have some.
-    fn cohorts(&self, group: usize, census: &Census, unseen_bytes: u64) -> Vec<Cohort> {
+    pub(super) fn cohorts(&self, group: usize, census: &Census, unseen_bytes: u64) -> Vec<Cohort> {
         let mut cohorts = census.get(&group).cloned().unwrap_or_else(|| self.groups[group].cohorts());
         if !self.assigned(group, ErasureCode::Copies).any(|piece| self.disks[piece.disk].responds()) {
             cohorts.push(Cohort { pieces: Vec::new(), is_manifest: false, bytes: unseen_bytes });
@@ -46,25 +35,13 @@ impl Model {
         cohorts
     }
 
-    fn mean_group_bytes(&self) -> u64 {
+    pub(super) fn mean_group_bytes(&self) -> u64 {
         let used_bytes: u64 = self.disks.iter().map(|disk| disk.used_bytes).sum();
         (used_bytes / self.groups.len() as u64).max(1)
     }
 
-    /// A block's pieces, with those that silent disks should have.
-    fn presumed_pieces(&self, group: usize, pieces: &[Piece]) -> Vec<Piece> {
-        let code = self.best_code(pieces);
-        let slots = self.map.groups()[group].iter().enumerate();
-        let presumed = slots.filter_map(|(index, slot)| {
-            let slot = (*slot)?;
-            let disk = if slot.is_filling { slot.former? } else { slot.disk };
-            Some(Piece { disk, code, shard: code.shard_of(index)? }).filter(|_| !self.disks[disk].responds())
-        });
-        presumed.chain(pieces.iter().copied()).collect()
-    }
-
     /// The responding disks' pieces of a block that is placed as the map says.
-    fn new_pieces(&self, group: usize) -> impl Iterator<Item = Piece> {
+    pub(super) fn new_pieces(&self, group: usize) -> impl Iterator<Item = Piece> {
         let target = self.target();
         let responding =
             move |code| self.assigned(group, code).filter(|piece| self.disks[piece.disk].responds());
@@ -75,17 +52,22 @@ impl Model {
 
     /// Whether a block would be unreadable even with the silent disks.
     pub(crate) fn is_fragment(&self, pieces: &[Piece]) -> bool {
+        let silent = self.disks.iter().filter(|disk| !disk.responds());
+        silent.count() < self.shards_needed(pieces)
+    }
+
+    /// The number of further shards that would make a block readable.
+    pub(super) fn shards_needed(&self, pieces: &[Piece]) -> usize {
         let code = self.best_code(pieces);
-        let silent = (0..self.disks.len()).filter(|disk| !self.disks[*disk].responds());
         let shards = code
             .shards()
             .filter(|shard| pieces.iter().any(|piece| piece.code == code && piece.shard == *shard));
-        shards.count() + silent.count() < code.data_shards()
+        code.data_shards().saturating_sub(shards.count())
     }
 
     /// Whether a census has every group that needs a listing.
     pub(crate) fn is_counted(&self, census: &Census) -> bool {
-        (0..self.groups.len()).all(|group| census.contains_key(&group) || !self.needs_listing(group))
+        (0..self.groups.len()).all(|group| census.contains_key(&group) || !self.needs_census(group))
     }
 
     pub(crate) fn health(&self, census: &Census) -> Health {
@@ -127,28 +109,5 @@ impl Model {
             }
         }
         health
-    }
-
-    /// What happens to the data without the disks in `absent`.
-    pub(crate) fn loss(&self, census: &Census, absent: &[usize]) -> Loss {
-        let survives = |pieces: &[Piece]| {
-            let remaining = pieces.iter().copied().filter(|piece| !absent.contains(&piece.disk));
-            self.topology.tolerance(remaining).is_some()
-        };
-        let mut loss = Loss::default();
-        let unseen_bytes = self.mean_group_bytes();
-        for group in 0..self.groups.len() {
-            loss.affects_new_data |= !survives(&self.new_pieces(group).collect::<Vec<_>>());
-            for Cohort { pieces, is_manifest, bytes } in self.cohorts(group, census, unseen_bytes) {
-                if is_manifest || survives(&pieces) || self.is_fragment(&pieces) {
-                    continue;
-                }
-                loss.unreadable_bytes += bytes;
-                if !survives(&self.presumed_pieces(group, &pieces)) {
-                    loss.lost_bytes += bytes;
-                }
-            }
-        }
-        loss
     }
 }

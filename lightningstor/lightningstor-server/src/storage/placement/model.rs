@@ -165,6 +165,8 @@ pub(crate) struct Model {
     pub(crate) scheme: Scheme,
     pub(crate) disks: Vec<DiskSpace>,
     pub(crate) groups: Arc<[Contents]>,
+    /// The groups whose totals include pieces that are known to be damaged.
+    pub(crate) damaged_groups: BTreeSet<usize>,
     /// The size of the data in each code, without its redundancy and without manifests.
     data_bytes: BTreeMap<ErasureCode, u64>,
     /// The conversions that are allowed and fit, by the old code.
@@ -188,8 +190,19 @@ impl Model {
         }
         let has_outdated_disks = disks.iter().any(|disk| disk.contact == Contact::Outdated);
         let conversions = BTreeMap::new();
-        Self { topology, map, scheme, disks, groups, data_bytes, conversions, has_outdated_disks }
-            .decide_conversions()
+        let damaged_groups = BTreeSet::new();
+        Self {
+            topology,
+            map,
+            scheme,
+            disks,
+            groups,
+            damaged_groups,
+            data_bytes,
+            conversions,
+            has_outdated_disks,
+        }
+        .decide_conversions()
     }
 
     /// The same cluster with some disks in another state.
@@ -297,6 +310,17 @@ impl Model {
     pub(crate) fn needs_listing(&self, group: usize) -> bool {
         let is_outdated = |disk: usize| self.disks[disk].contact == Contact::Outdated;
         !self.groups[group].is_uniform() || self.has_outdated_disks && self.slot_disks(group).any(is_outdated)
+    }
+
+    /// Whether only a listing of the group's blocks can tell which intact pieces each has.
+    pub(crate) fn needs_census(&self, group: usize) -> bool {
+        self.needs_listing(group) || self.damaged_groups.contains(&group)
+    }
+
+    /// The approximate number of blocks, without manifests.
+    pub(crate) fn block_count(&self) -> u64 {
+        let kinds = self.groups.iter().flat_map(Contents::kinds);
+        kinds.filter(|kind| !kind.is_manifest).map(|kind| kind.tally.blocks).sum()
     }
 
     /// The responding disks that may have pieces of these groups.

@@ -62,6 +62,11 @@ fn is_readable(shards: u32) -> bool {
     ErasureCode::ALL.iter().any(|code| has_enough_shards(shards, *code))
 }
 
+/// Whether a block can be read from these pieces, in any code.
+pub(super) fn is_decodable(pieces: impl Iterator<Item = Piece>) -> bool {
+    is_readable(pieces.fold(0, |shards, piece| shards | piece.bit()))
+}
+
 /// Whether a block can be read from its pieces of one code.
 pub(crate) fn is_readable_as(pieces: &[Piece], code: ErasureCode) -> bool {
     has_enough_shards(pieces.iter().fold(0, |shards, piece| shards | piece.bit()), code)

@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 
 use super::{ErasureCode, Map, Piece, SLOTS, State, Topology};
+use crate::planted;
 
 /// Whether a disk can take a piece.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,6 +109,9 @@ impl<'a> Upload<'a> {
 
     /// Checks whether pieces on these disks are enough.
     fn check(&self, disks: &[usize]) -> Result<(), Rejection> {
+        if planted::has("upload-to-one-node") && !disks.is_empty() {
+            return Ok(());
+        }
         let topology = self.topology;
         let available = topology.count_domains(disks.iter().copied());
         let domains = topology.domains().len().max(1);

@@ -118,7 +118,7 @@ impl Cloud {
         Topology::new(self.disks.iter().map(|disk| disk.member).collect())
     }
 
-    fn visible(&self, pieces: &[Piece]) -> Vec<Piece> {
+    pub(super) fn visible(&self, pieces: &[Piece]) -> Vec<Piece> {
         pieces.iter().copied().filter(|piece| self.disks[piece.disk].is_on).collect()
     }
 
