@@ -39,6 +39,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 pub use self::bgp::{BgpConfig, NeighborConfig};
+pub(crate) use self::election::successor;
 use self::{
     handover::HandoverFile,
     leases::{LeaseTable, Leases},

@@ -313,6 +313,11 @@ impl Editor {
         Self { plans, ..self }
     }
 
+    /// This process's latest plan, if it has a data plane.
+    pub(crate) fn local_plan(&self) -> Option<Arc<Plan>> {
+        self.plans.as_ref().map(|plans| Arc::clone(&plans.borrow()))
+    }
+
     /// Commits a change in a project. Returns its output and the version of the commit.
     pub(crate) async fn edit<C: Change>(
         &self,

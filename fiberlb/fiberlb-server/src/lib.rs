@@ -17,9 +17,11 @@
 //! - `checks` runs health checks. `addresses` decides which node holds each virtual IP address.
 //! - `reports` stores each node's state, as reported by `workers` and `checks`. `status` presents it to
 //!   users.
+//! - `assessment` finds the problems of sites, and predicts the loss of nodes.
 //! - `metadata` defines the keys and records.
 //! - `stats` aggregates the traffic counters of all nodes.
 //! - `host_names` decides which project owns a host name.
+//! - `why` follows one request through all layers, and names the first break.
 //!
 //! To change what users can configure, start in `spec` and `metadata::records`. To change what is served,
 //! start in `plan`. Octavia's REST API is in `api::octavia` and calls the same `editor`, so no rule is
@@ -44,6 +46,7 @@ mod acme;
 mod address_changes;
 mod addresses;
 mod api;
+mod assessment;
 mod certificates;
 mod checks;
 mod cidr;
@@ -78,6 +81,7 @@ mod stats;
 mod status;
 mod tls;
 mod traffic;
+mod why;
 mod workers;
 
 pub use acme::AcmeConfig;

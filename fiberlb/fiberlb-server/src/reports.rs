@@ -54,6 +54,7 @@ pub(crate) struct NodeStatus {
     addresses: BTreeSet<IpAddr>,
     /// The addresses that this node holds at the same time as other nodes.
     shared_addresses: BTreeSet<IpAddr>,
+    failed_interfaces: BTreeSet<String>,
     routers: BTreeMap<IpAddr, RouterRecord>,
     pub(crate) node_addresses: BTreeSet<IpAddr>,
     /// The source address of the default route, which a DHCP client adds after the address.
@@ -190,6 +191,15 @@ impl Reports {
         });
     }
 
+    /// Records the interfaces on which this node cannot announce failover addresses.
+    pub(crate) fn set_failed_interfaces(&self, interfaces: BTreeSet<String>) {
+        self.0.send_if_modified(|status| {
+            let is_new = status.failed_interfaces != interfaces;
+            status.failed_interfaces = interfaces;
+            is_new
+        });
+    }
+
     /// Records the state of the BGP session with a router.
     pub(crate) fn set_router_state(&self, router: IpAddr, record: RouterRecord) {
         self.0.send_if_modified(|status| {
@@ -270,6 +280,7 @@ impl NodeStatus {
             members,
             is_partial: remaining_bytes == 0,
             addresses: self.addresses.union(&self.shared_addresses).copied().collect(),
+            failed_interfaces: self.failed_interfaces.clone(),
             routers: self.routers.clone(),
             ..NodeRecord::default()
         }

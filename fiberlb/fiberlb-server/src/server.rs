@@ -9,8 +9,9 @@ use fiberlb_proto::{
         address_pools_server::AddressPoolsServer, certificates_server::CertificatesServer,
         listeners_server::ListenersServer, load_balancers_server::LoadBalancersServer,
         machines_server::MachinesServer, members_server::MembersServer, policies_server::PoliciesServer,
-        pools_server::PoolsServer, projects_server::ProjectsServer, sharing_server::SharingServer,
-        traffic_server::TrafficServer, usage_peers_server::UsagePeersServer, usage_server::UsageServer,
+        pools_server::PoolsServer, projects_server::ProjectsServer, requests_server::RequestsServer,
+        sharing_server::SharingServer, traffic_server::TrafficServer, usage_peers_server::UsagePeersServer,
+        usage_server::UsageServer,
     },
 };
 use photon_projects::{Projects, keystone::Keystone};
@@ -30,9 +31,11 @@ use crate::{
         Api,
         acme::AcmeApi,
         octavia::{CATALOG_ENTRIES, Octavia},
+        requests::RequestsApi,
         traffic::TrafficApi,
         usage::UsageApi,
     },
+    assessment::{Assessor, PLAN_CONDITION},
     certificates::Vault,
     cloud::Cloud,
     config::{Config, NodeConfig, OctaviaConfig},
@@ -106,6 +109,7 @@ impl Service for FiberLb {
             history
         });
         let projects = Projects::follow(&config.metadata, &context);
+        let backend = config.metadata.backend.name();
         let guard = photon_records::store_guard::<DesiredState>(config.metadata, NAMESPACE, &config.data_dir)
             .create_dir(config.node.is_some() || config.data_dir != Config::default().data_dir)
             .with_registry(&config.registry.endpoints);
@@ -148,8 +152,10 @@ impl Service for FiberLb {
         };
         let roster_file = config.auth.machines_file;
         let usage = UsageApi { api: api.clone(), local: history, roster_file, context: context.clone() };
-        let started = Started::new(grpc_server(api, traffic, usage, acme, config.server.message_size_max()))
-            .tokens(projects);
+        let assessor = Assessor::new(api.clone(), traffic.local.as_ref(), backend, &context);
+        let server = grpc_server(api, traffic, usage, acme, config.server.message_size_max());
+        let server = photon_checks::serve(server, Arc::new(assessor), projects.as_ref().clone());
+        let started = Started::new(server).tokens(projects);
         Ok(match octavia {
             Some((port, octavia)) => started.open(port, octavia),
             None => started,
@@ -169,7 +175,7 @@ fn start_data_plane(
     let name = node.node_name()?;
     let reports = Reports::default();
     let initial_plan = Plan::initial(Arc::clone(vault));
-    let condition = context.health.condition("balancers");
+    let condition = context.health.condition(PLAN_CONDITION);
     let (informer, plans) =
         Informer::new(store.clone(), keys::PREFIX, &config.data_dir, initial_plan, condition)?;
     let kernel_plans = plans.clone();
@@ -249,6 +255,7 @@ fn grpc_server(
     let api = Arc::new(api);
     GrpcServer::new()
         .descriptors(FILE_DESCRIPTOR_SET)
+        .service(RequestsServer::new(RequestsApi::new(&traffic)).max_decoding_message_size(message_bytes_max))
         .service(TrafficServer::new(traffic).max_decoding_message_size(message_bytes_max))
         .service(UsageServer::from_arc(Arc::clone(&usage)).max_decoding_message_size(message_bytes_max))
         .internal(UsagePeersServer::from_arc(usage))

@@ -17,7 +17,7 @@ mod sni;
 mod tickets;
 mod verifiers;
 
-use std::{ptr, sync::Arc};
+use std::{ops::Range, ptr, sync::Arc};
 
 use imbl::OrdMap;
 use photon_runtime::errors::chain;
@@ -65,6 +65,7 @@ pub(crate) const HSTS: &str = "Strict-Transport-Security";
 struct Certificate {
     key: Arc<CertifiedKey>,
     dns_names: Vec<String>,
+    validity_unix_s: Range<i64>,
     /// The record that it was loaded from.
     source: Arc<CertificateRecord>,
 }
@@ -166,15 +167,24 @@ impl Certificate {
 
     fn open(id: Uuid, source: &Arc<CertificateRecord>, vault: &Vault) -> Result<Self, CertificateLoadError> {
         let signing_key = vault.open(id, &source.sealed_key)?.signing_key()?;
+        let info = CertificateInfo::from_pem(&source.chain);
         Ok(Self {
             key: Arc::new(CertifiedKey::new(read_chain(&source.chain), signing_key)),
-            dns_names: CertificateInfo::from_pem(&source.chain).dns_names,
+            dns_names: info.dns_names,
+            validity_unix_s: info.not_before_unix_s..info.not_after_unix_s,
             source: Arc::clone(source),
         })
     }
 }
 
 impl Certificates {
+    /// The validity period of a certificate that a listener or pool presents. `None` for a placeholder.
+    pub(crate) fn validity_unix_s(&self, id: Uuid) -> Option<Range<i64>> {
+        let certificate = self.usable.get(&id)?;
+        let is_placeholder = certificate.source.acme.as_ref().is_some_and(|acme| acme.is_placeholder);
+        (!is_placeholder).then(|| certificate.validity_unix_s.clone())
+    }
+
     /// Loads, reloads or drops one certificate, depending on its users in `index`. Returns whether its key or its
     /// error has changed.
     pub(crate) fn update(

@@ -10,7 +10,9 @@ mod note;
 
 use std::collections::{BTreeMap, HashSet};
 
-pub use self::note::{NOTES_MAX, Note, lame_name_servers, notes, notes_on, relative_owner_note};
+pub use self::note::{
+    NOTES_MAX, Note, host_addresses, lame_name_servers, notes, notes_on, relative_owner_note,
+};
 #[allow(deprecated, reason = "released names stay available")]
 pub use crate::deprecated::completed;
 use crate::{

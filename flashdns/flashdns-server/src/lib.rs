@@ -27,6 +27,7 @@
 //! is a cache.
 
 mod api;
+mod assessment;
 mod checkpoint;
 mod client;
 mod clock;

@@ -10,12 +10,13 @@ use flashdns_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
         dnssec_keys_server::DnssecKeysServer, host_names_server::HostNamesServer,
-        owned_names_server::OwnedNamesServer, project_zones_server::ProjectZonesServer,
-        record_sets_server::RecordSetsServer, zone_restores_server::ZoneRestoresServer,
-        zone_settings_server::ZoneSettingsServer, zones_server::ZonesServer,
+        lookups_server::LookupsServer, owned_names_server::OwnedNamesServer,
+        project_zones_server::ProjectZonesServer, record_sets_server::RecordSetsServer,
+        zone_restores_server::ZoneRestoresServer, zone_settings_server::ZoneSettingsServer,
+        zones_server::ZonesServer,
     },
 };
-use metadata_store::StoreGuard;
+use metadata_store::{Backend, StoreGuard};
 use photon_projects::Projects;
 use photon_records::metadata_config_error;
 use photon_registry::ServiceInfo;
@@ -28,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     api::{Api, RecordSetsApi, ZonesApi},
+    assessment::Assessor,
     checkpoint::CheckpointStore,
     config::{Config, DnsConfig},
     conflicts::ConflictMonitor,
@@ -99,6 +101,11 @@ impl Service for FlashDns {
             Informer::new(store.clone(), publisher, status.clone(), checkpoints.clone(), checkpoint_interval);
         follow_sealing_keys(secrets, responder, &informer, &context);
         restore(&mut informer, &checkpoints);
+        let assessor = Assessor {
+            primary: primary.clone(),
+            addresses: listeners.udp_config.addresses.clone(),
+            only_node: (config.metadata.backend == Backend::Embedded).then(|| config.registry.node_name()),
+        };
         serve_dns(listeners, &primary, &config.dns, &context)?;
         context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(status.clone())));
         start_informer(informer, status, &config.dns, &context);
@@ -123,7 +130,9 @@ impl Service for FlashDns {
             ServiceInfo::control_api(Self::NAME, &context),
             &context,
         )?;
-        Ok(Started::new(grpc(api, config.server.message_size_max())).tokens(Arc::new(projects)))
+        let server = grpc(api, config.server.message_size_max());
+        let server = photon_checks::serve(server, Arc::new(assessor), projects.clone());
+        Ok(Started::new(server).tokens(Arc::new(projects)))
     }
 }
 
@@ -250,6 +259,7 @@ fn start_delegations(primary: &Primary, api: &Api, projects: &Projects, context:
 fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
     let settings = ZoneSettingsServer::new(api.clone());
     let dnssec_keys = DnssecKeysServer::new(api.clone());
+    let lookups = LookupsServer::new(api.clone());
     let projects = ProjectZonesServer::new(api.clone());
     let hosts = HostNamesServer::new(api.clone()).max_decoding_message_size(message_bytes_max);
     let owned = OwnedNamesServer::new(api.clone()).max_decoding_message_size(message_bytes_max);
@@ -266,6 +276,7 @@ fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
         .service(settings)
         .service(projects)
         .service(hosts)
+        .service(lookups)
         .service(restores)
         .service(dnssec_keys)
 }

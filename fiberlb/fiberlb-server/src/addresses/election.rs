@@ -31,6 +31,11 @@ const LEASE_EXPIRY_WAIT: Duration = Duration::from_secs(6);
 /// The delay before retrying an address that this node failed to take.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
+/// The node that wins the election for a vacant address, among those that can take it.
+pub(crate) fn successor(floating: &FloatingAddress, can_take: impl Fn(&str) -> bool) -> Option<&str> {
+    floating.nodes.iter().map(String::as_str).find(|node| can_take(node))
+}
+
 /// An action for the reconciler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {

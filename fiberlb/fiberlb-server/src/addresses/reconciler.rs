@@ -130,8 +130,10 @@ impl AddressReconciler {
         self.report();
     }
 
-    /// Publishes the held addresses to the status report and the handover file, if they have changed.
+    /// Publishes changes to the status report and the handover file.
     fn report(&mut self) {
+        let failed = self.links.iter().filter(|(_, link)| link.is_err());
+        self.reports.set_failed_interfaces(failed.map(|(interface, _)| interface.clone()).collect());
         let held: HeldSnapshot =
             self.held.iter().map(|(address, held)| (*address, held.is_managed)).collect();
         if held != self.reported {

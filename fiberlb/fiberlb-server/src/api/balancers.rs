@@ -9,7 +9,7 @@ use fiberlb_proto::v1::{
 };
 use futures::future::join_all;
 use metadata_store::{Entity, Scan, Version};
-use photon_records::scan_keys;
+use photon_records::{scan_keys, unix_ms};
 use photon_runtime::Action;
 use prismnet_proto::v1::MemberQuery;
 use tonic::{Request, Response, Status};
@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use super::{Api, Caller, Listed, ResourceRef, certificates::ZeroizingSpec, require_spec, wire};
 use crate::{
+    assessment::describe_problems,
     editor::{CreateBalancer, DeleteBalancer, EditError, Stored, UpdateBalancer},
     metadata::{
         keys::{self, Kind},
@@ -61,7 +62,7 @@ impl Api {
     }
 
     /// Reads a load balancer with its listeners, pools and members.
-    pub(super) async fn tree(&self, project: &str, id: Uuid) -> Result<Tree, EditError> {
+    pub(crate) async fn tree(&self, project: &str, id: Uuid) -> Result<Tree, EditError> {
         let balancer = self.editor.object(Kind::Balancer, project, id).await?;
         let listeners = self.children(project, id, Kind::Listener).await?;
         let mut tree = Tree { balancer, listeners, pools: Vec::new() };
@@ -200,6 +201,9 @@ impl LoadBalancers for Api {
         let nodes = self.nodes.living().await.map_err(EditError::from)?;
         let mut pools: Vec<_> = tree.pools.iter().map(|branch| pool_status(&tree, branch, &nodes)).collect();
         let mut problems = self.uncovered_names(&tree).await?;
+        if let Some(plan) = self.editor.local_plan() {
+            problems.extend(describe_problems(&plan, id, &nodes, unix_ms()));
+        }
         // The status must not depend on other services.
         let explain = self.explain_blocked_members(&project, &mut pools);
         let inquiries = futures::future::join(explain, self.find_broken_references(&tree, &mut problems));

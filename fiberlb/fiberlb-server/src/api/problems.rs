@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use tonic::Code;
-
 use super::Api;
 use crate::{
+    assessment::find_broken_references,
     certificates::CertificateInfo,
-    editor::EditError,
+    editor::{EditError, Stored},
     host_names::covers,
     metadata::{keys::Kind, records::CertificateRecord},
     status::Tree,
@@ -43,31 +42,12 @@ impl Api {
 
     /// Adds a description of each port, group or zone that another service no longer has.
     pub(super) async fn find_broken_references(&self, tree: &Tree, problems: &mut Vec<String>) {
-        let cloud = &self.editor.cloud;
-        let balancer = &tree.balancer;
-        let project = balancer.project.as_str();
-        if let Some(vip) = balancer.record.vip
-            && cloud.is_port_missing(project, balancer.id).await
-        {
-            problems.push(format!(
-                "the port of {} has been deleted; create the load balancer again",
-                vip.address
-            ));
-        }
-        for (name, is_restricted) in balancer.record.dns_names() {
-            if let Err(status) = cloud.dns.check_for(name, is_restricted.then_some(project)).await
-                && matches!(status.code(), Code::NotFound | Code::AlreadyExists | Code::PermissionDenied)
-            {
-                problems.push(format!("the DNS name {name} is not published: {}", status.message()));
-            }
-        }
-        for group in tree.pools.iter().flat_map(|branch| &branch.pool.record.groups) {
-            let result = cloud.ports(project, "", &group.id.to_string()).await;
-            if result.is_err_and(|status| status.code() == Code::NotFound) {
-                let member = format!("group:{}:{}", group.name, group.port);
-                problems
-                    .push(format!("the placement group of {member} has been deleted; remove that member"));
-            }
+        let Stored { project, id, record, .. } = &tree.balancer;
+        let groups: Vec<_> = tree.pools.iter().flat_map(|branch| &branch.pool.record.groups).collect();
+        let result =
+            find_broken_references(&self.editor.cloud, project, *id, record, &groups, problems).await;
+        if let Err(status) = result {
+            tracing::debug!(error = status.message(), "could not check the references of a load balancer");
         }
     }
 }

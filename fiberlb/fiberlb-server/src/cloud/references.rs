@@ -108,11 +108,12 @@ impl Cloud {
     }
 
     /// Whether PrismNET says that a port does not exist.
-    pub(crate) async fn is_port_missing(&self, project: &str, port: Uuid) -> bool {
-        let Some(mut client) = self.networks.clone().map(PortReferencesClient::new) else { return false };
+    pub(crate) async fn is_port_missing(&self, project: &str, port: Uuid) -> Result<bool, Status> {
+        let Some(mut client) = self.networks.clone().map(PortReferencesClient::new) else { return Ok(false) };
         let request =
             FindMissingPortsRequest { project: project.to_owned(), port_ids: vec![port.to_string()] };
-        client.find_missing_ports(request).await.is_ok_and(|response| !response.get_ref().port_ids.is_empty())
+        let missing = into_message("PrismNET", client.find_missing_ports(request).await)?;
+        Ok(!missing.port_ids.is_empty())
     }
 
     /// Returns the changes since the last call with these cursors.

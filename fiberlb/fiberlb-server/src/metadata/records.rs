@@ -371,6 +371,9 @@ pub(crate) struct NodeRecord {
     /// URL of its control API; empty for earlier releases.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) api_url: String,
+    /// The interfaces of address pools that the node cannot open.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) failed_interfaces: BTreeSet<String>,
     /// The BGP sessions, by router address.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) routers: BTreeMap<IpAddr, super::addresses::RouterRecord>,

@@ -93,7 +93,14 @@ impl TlsStream {
     pub(super) fn poll_handshake(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.session.is_handshaking() {
             if !ready!(self.poll_read_tls(cx))? {
-                return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+                let awaits_client_hello = matches!(self.session, Connection::Server(_))
+                    && self.session.protocol_version().is_none();
+                let kind = if awaits_client_hello {
+                    io::ErrorKind::NotConnected
+                } else {
+                    io::ErrorKind::UnexpectedEof
+                };
+                return Poll::Ready(Err(kind.into()));
             }
         }
         // TLS 1.3 session tickets can be sent with the first response, but a TLS 1.2 client waits for the

@@ -2,7 +2,7 @@
 
 mod texts;
 
-use std::collections::HashSet;
+use std::{collections::HashSet, net::IpAddr};
 
 use crate::{
     Name, RrSet, Zone,
@@ -149,6 +149,18 @@ pub fn lame_name_servers(zone: &Zone) -> Vec<Name> {
 fn is_lame(zone: &Zone, server: &Name) -> bool {
     // Below a delegation, the address belongs to the child zone.
     server.is_within(zone.name()) && cut_above(zone, server).is_none() && !has_address(zone, server)
+}
+
+/// Returns the addresses that a zone has for a host, directly or through a wildcard.
+pub fn host_addresses(zone: &Zone, host: &Name) -> Vec<IpAddr> {
+    let owner = answering_node(zone, host).and_then(|node| Name::from_wire(node.name()).ok());
+    let Some(owner) = owner else { return Vec::new() };
+    let sets = [rtype::A, rtype::AAAA].into_iter().filter_map(|rtype| zone.rrset(&owner, rtype));
+    let address = |data: Box<[u8]>| match <[u8; 4]>::try_from(&*data) {
+        Ok(octets) => Some(IpAddr::from(octets)),
+        Err(_) => <[u8; 16]>::try_from(&*data).ok().map(IpAddr::from),
+    };
+    sets.flat_map(|set| set.data).filter_map(address).collect()
 }
 
 fn has_address(zone: &Zone, name: &Name) -> bool {

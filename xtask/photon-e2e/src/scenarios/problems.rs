@@ -9,6 +9,10 @@ pub(super) async fn problems_of_services_are_reported(run: Run) -> Result<()> {
     script(run, "problems/services.sh").await
 }
 
+pub(super) async fn problems_of_resources_are_reported(run: Run) -> Result<()> {
+    script(run, "problems/resources.sh").await
+}
+
 pub(super) async fn problems_of_disks_are_reported(run: Run) -> Result<()> {
     script(run, "problems/disks.sh").await
 }

@@ -193,3 +193,21 @@ fn next_node_takes_address_if_first_fails() {
     }
     assert_eq!(sim.holders(), [[1], [1]]);
 }
+
+#[test]
+fn successor_wins_the_election() {
+    for survivors in 1..16 {
+        let is_alive = |number: usize| survivors & (1 << number) != 0;
+        let mut sim = Simulation::new(4, 0, 1);
+        (0..40).for_each(|_| sim.tick());
+        for number in (0..4).filter(|number| !is_alive(*number)) {
+            sim.nodes[number] = None;
+        }
+        (0..200).for_each(|_| sim.tick());
+
+        for (floating, holders) in sim.addresses.values().zip(sim.holders()) {
+            let expected = successor(floating, |name| is_alive(name.parse().unwrap())).unwrap();
+            assert_eq!(holders, [expected.parse::<usize>().unwrap()]);
+        }
+    }
+}

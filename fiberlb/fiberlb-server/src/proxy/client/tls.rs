@@ -60,6 +60,8 @@ impl Client {
                     ..self
                 })
             }
+            // The client closed without a ClientHello, as port probes do.
+            Err(error) if error.kind() == io::ErrorKind::NotConnected => None,
             Err(error) => {
                 let failure = Failure::Handshake(error);
                 route.counters.record_failure(&failure);

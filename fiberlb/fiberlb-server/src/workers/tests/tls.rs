@@ -2,7 +2,7 @@
 
 use std::{
     io::{ErrorKind, Read as _, Write as _},
-    net::TcpStream,
+    net::{Shutdown, TcpStream},
     sync::Arc,
     thread,
     time::{Duration, Instant},
@@ -145,6 +145,21 @@ fn truncated_response_omits_close_notify() {
     assert!(complete.ends_with("\r\n\r\nall"), "{complete}");
     let truncated = fetch("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhalf").unwrap_err();
     assert!(matches!(truncated.kind(), ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof), "{truncated}");
+}
+
+#[test]
+fn empty_connection_is_no_failure() {
+    let member = Member::new();
+    let mut site = Site::new(&[&member]);
+    let _certificate = site.enable_tls(HOST);
+    // A failure is counted only after its connection closes, so one probe would prove nothing.
+    for _ in 0..10 {
+        let mut client = TcpStream::connect(site.address).unwrap();
+        client.set_read_timeout(Some(TIMEOUT)).unwrap();
+        client.shutdown(Shutdown::Write).unwrap();
+        client.read_to_end(&mut Vec::new()).unwrap();
+    }
+    assert!(!site.metrics().contains("client_handshake"), "{}", site.metrics());
 }
 
 #[test]

@@ -31,9 +31,11 @@ inside 'photon up --install
     photon image import disk.qcow2 --name small; photon vm launch small web --memory 128M --pool second
     photon net group allow default tcp:80 --from hosts; photon lb create site --listen 80 --member instance:web:80'
 works() {
-    inside 'photon status --wait-s 90; photon doctor; photon storage object get kept/one - | cmp - object; photon logs flashdns | grep serving'
+    inside 'photon status --wait-s 90; photon storage object get kept/one - | cmp - object; photon logs flashdns | grep serving'
     eventually prints hostmaster inside 'dig +short @127.0.0.1 -p 5300 SOA example.org'
     eventually prints web inside 'curl -fsS -m5 127.0.0.1/cgi-bin/who'
+    # The site is down until its guest has booted and passed the health checks.
+    eventually inside 'photon doctor'
 }
 works
 prints 2 inside 'photon storage disk list | grep -c https'

@@ -3,8 +3,6 @@
 # shellcheck source=/dev/null
 . "$(dirname "$0")/rounds.sh"
 
-# doctor_says FILTER
-doctor_says() { run_doctor && jq -e "$1" doctor.json; }
 events() { jq -r '"\(.event) \(.kind) \(.subject)"' webhook.jsonl; }
 # Starts a problem and waits for its beginning and end. Any earlier problem has been notified by then.
 wait_for_notifications() {

@@ -35,6 +35,8 @@ run_doctor() {
     cat doctor.json
     jq -se ".[0] | any(.level == \"error\") == $has_failed" doctor.json
 }
+# doctor_says FILTER
+doctor_says() { run_doctor && jq -e "$1" doctor.json; }
 
 # The following functions use the fields of the current row.
 query() { jq -e --arg kind "$kind" --arg subject "$subject" --arg severity "$severity" "$@"; }
@@ -56,16 +58,20 @@ cause() {
     eval "$cause"
     caused_at[$kind]=$EPOCHSECONDS
 }
+# The problems of other projects than `default` are only listed.
+is_notified() { [[ $kind != project ]]; }
 expect_beginning() {
-    eventually notified_at began
-    local delay=$(($(notified_at began) - ${caused_at[$kind]}))
-    # A problem of the setup may have been notified before its round.
-    ((delay < 0)) || echo "$kind: $delay s" >> delays
+    if is_notified; then
+        eventually notified_at began
+        local delay=$(($(notified_at began) - ${caused_at[$kind]}))
+        # A problem of the setup may have been notified before its round.
+        ((delay < 0)) || echo "$kind: $delay s" >> delays
+    fi
     eventually appears
 }
 remedy() { eval "$remedy"; }
 expect_end() {
-    eventually notified_at ended
+    if is_notified; then eventually notified_at ended; fi
     eventually disappears
 }
 

@@ -1,0 +1,113 @@
+//! The problem `site-down`: a listener that no node serves, or a pool without a healthy member. Pure.
+
+use std::collections::BTreeSet;
+
+use photon_checks::ResourceProblem;
+
+use super::site::{ServedPool, Site, member_reference};
+use crate::{
+    metadata::{
+        handling::ActionRecord,
+        records::{ListenerRecord, NodeRecord},
+    },
+    status::NodeRecords,
+};
+
+/// The time in which a new load balancer gets its address, and its members start.
+const NEW_SITE_GRACE_MS: u64 = 30_000;
+/// The time in which a new pool gets its first member.
+const EMPTY_POOL_GRACE_MS: u64 = 300_000;
+
+struct Outage {
+    message: String,
+    advice: &'static str,
+    /// The references of the problems that would explain it. Empty if none can.
+    causes: Vec<String>,
+}
+
+pub(super) fn problem(site: &Site<'_>, nodes: &NodeRecords, now_unix_ms: u64) -> Option<ResourceProblem> {
+    // The distance counts, so that a creation time from a fast clock hides nothing.
+    if now_unix_ms.abs_diff(site.record.stamp.created_unix_ms) < NEW_SITE_GRACE_MS {
+        return None;
+    }
+    let outages = outages(site, nodes, now_unix_ms);
+    let advice = outages.first()?.advice;
+    let messages: BTreeSet<&str> = outages.iter().map(|outage| outage.message.as_str()).collect();
+    let mut problem = site.problem("site-down", Vec::from_iter(messages).join("; "), advice);
+    if outages.iter().all(|outage| !outage.causes.is_empty()) {
+        let causes: BTreeSet<String> = outages.into_iter().flat_map(|outage| outage.causes).collect();
+        problem.causes.extend(causes);
+    }
+    Some(problem)
+}
+
+fn outages(site: &Site<'_>, nodes: &NodeRecords, now_unix_ms: u64) -> Vec<Outage> {
+    let hosts: Vec<&NodeRecord> = nodes.values().filter(|node| site.is_hosted_by(node)).collect();
+    let Some(first_host) = hosts.first() else { return Vec::from_iter(vacant_address(site)) };
+    let mut outages = Vec::new();
+    for &(id, listener) in &site.listeners {
+        let servers: Vec<_> =
+            hosts.iter().copied().filter(|node| node.listener_failure(id).is_none()).collect();
+        if servers.is_empty() {
+            let reason = first_host.listener_failure(id).unwrap_or_default();
+            outages.push(Outage {
+                message: format!("no node serves port {}: {reason}", listener.port),
+                advice: "remove the cause, or disable the listener",
+                causes: Vec::new(),
+            });
+            continue;
+        }
+        for pool in site.pools_of(listener) {
+            if pool.source.members.is_empty() {
+                outages.extend(empty_pool(&pool, listener, now_unix_ms));
+            } else {
+                outages.extend(unhealthy_pool(&pool, &servers));
+            }
+        }
+    }
+    outages
+}
+
+fn vacant_address(site: &Site<'_>) -> Option<Outage> {
+    let address = site.address()?;
+    let causes = match site.plan.addresses.get(&address) {
+        Some(floating) => floating.nodes.iter().map(|node| format!("node/{node}")).collect(),
+        None => vec![format!("node/{address}")],
+    };
+    Some(Outage {
+        message: format!("no running node has the address {address}"),
+        advice: "start a node that may have the address, and check its interface",
+        causes,
+    })
+}
+
+fn empty_pool(pool: &ServedPool<'_>, listener: &ListenerRecord, now_unix_ms: u64) -> Option<Outage> {
+    let is_new = now_unix_ms.abs_diff(pool.record.stamp.created_unix_ms) < EMPTY_POOL_GRACE_MS;
+    // Policies may redirect or route all requests, which leaves the default pool unused.
+    let mut policies = listener.handling.policies.iter().filter(|policy| policy.is_enabled);
+    let may_be_unused =
+        listener.pool == Some(pool.id) && policies.any(|policy| policy.action != ActionRecord::Reject);
+    (!is_new && !may_be_unused).then(|| Outage {
+        message: format!("pool {} has no members", pool.name()),
+        advice: "add a member, or disable the load balancer",
+        causes: vec![pool.id.to_string()],
+    })
+}
+
+fn unhealthy_pool(pool: &ServedPool<'_>, servers: &[&NodeRecord]) -> Option<Outage> {
+    let is_down = |id| servers.iter().all(|node| node.member_failure(id).is_some());
+    if !pool.members().all(|(_, member)| is_down(member.id)) {
+        return None;
+    }
+    let (address, member) = pool.members().next()?;
+    let reason = servers.first()?.member_failure(member.id)?;
+    let causes = pool.members().map(|(address, member)| match member.guest {
+        Some(_) => member_reference(address.ip(), member),
+        None => format!("node/{}", address.ip()),
+    });
+    Some(Outage {
+        message: format!("pool {} has no healthy member, and {address} is {reason}", pool.name()),
+        advice: "start a member, or correct the health check",
+        causes: causes.collect(),
+    })
+}
