@@ -17,7 +17,13 @@ pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
 pub const PORTS_MAX: usize = 64;
 
 /// Version 1 of the protocol.
-#[allow(missing_docs, unused_qualifications, clippy::all, reason = "generated; documented in the protobuf file")]
+#[allow(
+    missing_docs,
+    unused_qualifications,
+    clippy::all,
+    clippy::allow_attributes_without_reason,
+    reason = "generated; documented in the protobuf file"
+)]
 pub mod v1 {
     tonic::include_proto!("photon.checks.v1");
 }
