@@ -5,7 +5,11 @@ use std::{env, error::Error, fs, path::PathBuf};
 use prost::Message as _;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let files = ["photon/fiberlb/v1/fiberlb.proto", "photon/fiberlb/v1/usage.proto"];
+    let files = [
+        "photon/fiberlb/v1/fiberlb.proto",
+        "photon/fiberlb/v1/requests.proto",
+        "photon/fiberlb/v1/usage.proto",
+    ];
     let descriptors = protox::compile(files, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?).join("descriptors.bin");
     fs::write(out, descriptors.encode_to_vec())?;

@@ -15,6 +15,7 @@ mod policies;
 mod pools;
 mod problems;
 mod projects;
+pub(crate) mod requests;
 mod rollback;
 mod sharing;
 mod stats;

@@ -4,7 +4,7 @@
 //! Results are batched briefly before they are published, because a large pool produces them continuously.
 
 mod metrics;
-mod probe;
+pub(crate) mod probe;
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},

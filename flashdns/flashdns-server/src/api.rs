@@ -8,6 +8,7 @@ mod dnssec;
 mod dnssec_keys;
 mod host_names;
 mod imports;
+mod lookups;
 mod owned_names;
 mod owners;
 mod projects;

@@ -13,7 +13,7 @@ use crate::{
     dns, doctor, image, lb, login, migrate, net, node, notify,
     outcome::report,
     output::Output,
-    pki, project, secret, silence, status, storage, token, user, vm,
+    pki, project, secret, silence, status, storage, token, user, vm, why,
 };
 
 const EXAMPLES: &str = "Examples:
@@ -130,6 +130,7 @@ const NODE_EXAMPLES: &str = "Examples:
   photon node list
   photon node list --service vm
   photon node top
+  photon node check m2
   photon node maintenance m2
   photon node drain m2
   photon node remove m2
@@ -212,6 +213,9 @@ enum Command {
     Console,
     /// Check quorum, processes, clocks, disks, certificates, the overlay and backups, and suggest fixes.
     Doctor,
+    /// Follow a request from its DNS record to its instances, and name the first break and its fix.
+    #[command(after_help = why::EXAMPLES)]
+    Why(why::Why),
     /// Accept a warning, or silence a problem for a time.
     #[command(subcommand, after_help = silence::EXAMPLES)]
     Silence(silence::Command),
@@ -314,6 +318,7 @@ impl Command {
             self,
             Command::Status { .. }
                 | Command::Doctor
+                | Command::Why(_)
                 | Command::Silence(_)
                 | Command::Console
                 | Command::Dns(_)
@@ -358,6 +363,7 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         }
         Command::Console => block_on(console::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
         Command::Doctor => block_on(doctor::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
+        Command::Why(args) => block_on(why::run(args, cli.context.as_deref(), cli.output, cli.timeout_s)),
         Command::Silence(command) => {
             block_on(silence::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
         }

@@ -40,6 +40,7 @@ mod terminal;
 mod token;
 mod user;
 mod vm;
+mod why;
 
 use std::{ffi::OsString, process::ExitCode};
 

@@ -70,6 +70,7 @@ mod up;
 mod usage;
 mod users;
 mod versions;
+mod why;
 mod writers;
 mod zone_files;
 

@@ -117,7 +117,7 @@ async fn rpcs_reject_unknown_tokens_and_writes_by_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 57, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 58, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         node.assert_requires_token(&path).await;
@@ -129,6 +129,7 @@ async fn rpcs_reject_unknown_tokens_and_writes_by_viewers() {
             | "GetLoadBalancerStatus"
             | "GetLoadBalancerStats"
             | "GetLoadBalancerUsage"
+            | "CheckRequest"
             | "GetAccessLog"
             | "GetMemberStats"
             | "GetListener"

@@ -3,7 +3,7 @@
 mod datagram;
 mod grpc;
 mod tcp_probe;
-mod tls;
+pub(crate) mod tls;
 
 use std::io;
 
@@ -112,7 +112,7 @@ fn classify(outcome: io::Result<Result<(), String>>) -> Option<Result<(), String
 }
 
 /// Connects to a member. If it expects the PROXY protocol, sends a header with this node as the client.
-async fn connect(target: &Target) -> io::Result<TcpStream> {
+pub(crate) async fn connect(target: &Target) -> io::Result<TcpStream> {
     let mut stream =
         crate::dial::tcp(target.check_address, target.interface)?.connect(target.check_address).await?;
     // A separate monitor address is a different server, which expects no PROXY header.
@@ -133,7 +133,7 @@ async fn check_http(
     Ok(if request.codes.contains(status) { Ok(()) } else { Err(format!("HTTP status {status}")) })
 }
 
-async fn fetch_status(
+pub(crate) async fn fetch_status(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     target: &Target,
     request: &CheckRequest,
@@ -173,7 +173,7 @@ async fn fetch_status(
 }
 
 /// Returns the error's message in lower case, without the OS error number.
-fn describe(error: &io::Error) -> String {
+pub(crate) fn describe(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or_default().to_lowercase()
 }

@@ -102,6 +102,11 @@ impl LocalResponse {
         }
     }
 
+    /// The target of a redirect.
+    pub(crate) fn location(&self) -> Option<&str> {
+        self.header.strip_prefix("Location: ").map(str::trim_end)
+    }
+
     /// Returns the body text, or the reason phrase if the body is empty.
     pub(crate) fn message(&self) -> &str {
         if self.text.is_empty() { self.reason } else { &self.text }

@@ -6,7 +6,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 6] = [
     ("Setup", &["up", "down", "uninstall", "login", "logout", "whoami", "context", "console"]),
     ("Workload", &["vm", "image", "net", "lb", "dns", "storage"]),
     ("Access", &["project", "user", "role", "token", "session", "oidc", "audit"]),
-    ("Monitoring", &["status", "doctor", "silence", "logs", "notify", "cluster"]),
+    ("Monitoring", &["status", "doctor", "why", "silence", "logs", "notify", "cluster"]),
     ("Maintenance", &["node", "backup", "restore", "secret", "pki", "migrate"]),
     ("Shell", &["completions", "man"]),
 ];

@@ -1,6 +1,6 @@
 //! The words that may end a command, by their effect.
 
-const READING: &str = "audit ca completions credentials doctor export exposed flows get graph history \
+const READING: &str = "audit ca check completions credentials doctor export exposed flows get graph history \
     list logs man members names plan pools presign schedules services show stats status top trace usage \
     whoami why";
 const REMOVING: &str = "delete disallow discard end remove reset revoke uninstall unlink unschedule";

@@ -17,6 +17,7 @@ import { LISTENER_FIELDS, listenerPort, Listeners, listenerSpec } from "./balanc
 import { createPool, MEMBER_FIELDS, memberOperand, memberSpec, Pool } from "./balancers/pools.js";
 import { sharingFlags } from "./balancers/sharing.js";
 import { accessLog, trafficCharts } from "./balancers/traffic.js";
+import { Why } from "./balancers/why.js";
 import { missingZoneFixes } from "./dns.js";
 
 /** @type {Action} */
@@ -134,6 +135,10 @@ const Balancer = ({ id }) =>
 export const balancers = {
   title: "Load balancers",
   icon: "split",
-  tabs: { list: ["Load balancers", Balancers], certificates: ["Certificates", () => [Certificates(), acmeCard()]] },
+  tabs: {
+    list: ["Load balancers", Balancers],
+    certificates: ["Certificates", () => [Certificates(), acmeCard()]],
+    why: ["Check a URL", Why],
+  },
   details: { balancer: Balancer },
 };

@@ -18,7 +18,8 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::tls::{MemberTls, NoVerifier, describe_tls_error};
 
-static CONFIG: LazyLock<Result<Arc<ClientConfig>, rustls::Error>> = LazyLock::new(|| {
+/// Accepts any certificate.
+pub(crate) static CONFIG: LazyLock<Result<Arc<ClientConfig>, rustls::Error>> = LazyLock::new(|| {
     let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_protocol_versions(&[&TLS13, &TLS12])?
         .dangerous()
