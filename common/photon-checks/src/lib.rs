@@ -22,6 +22,7 @@ pub const PORTS_MAX: usize = 64;
     unused_qualifications,
     clippy::all,
     clippy::allow_attributes_without_reason,
+    clippy::too_many_lines,
     reason = "generated; documented in the protobuf file"
 )]
 pub mod v1 {

@@ -45,7 +45,7 @@ function otherNodes(selected, nodes) {
   return others.length > 0 && html`<p>Also without:${links}</p>`;
 }
 
-/** @type {(props: {id: string}) => Content} */
+/** @type {Page} */
 export function NodeFailure({ id }) {
   const nodes = id.split(",");
   return [
