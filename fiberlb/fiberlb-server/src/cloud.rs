@@ -40,8 +40,8 @@ const RESOLVE_BATCH_SIZE: usize = 200;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cloud {
     pub(crate) networks: Option<Channel>,
-    instances: Option<Channel>,
-    zones: Option<Channel>,
+    pub(crate) instances: Option<Channel>,
+    pub(crate) zones: Option<Channel>,
     pub(crate) dns: Publisher,
 }
 

@@ -3,7 +3,8 @@
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/lan.sh"
 
-# verdict served|OUTCOME:LAYER ARGUMENTS...: also checks the exit code, and leaves the report in why.json. With AS, a tenant asks.
+# verdict served|OUTCOME:LAYER ARGUMENTS...: also checks the exit code, and leaves the report in why.json.
+# With AS, a tenant asks.
 verdict() {
     local code=0 expected="$1 1" caller=(photon)
     [[ $1 != served ]] || expected='served 0'

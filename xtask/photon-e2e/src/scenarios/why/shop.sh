@@ -1,5 +1,6 @@
 #!/bin/bash
-# Breaks the tutorial's shop at each layer of breaks.txt. `photon why` names that layer, and its fix repairs the site for a visitor.
+# Breaks the tutorial's shop at each layer of breaks.txt. `photon why` names that layer, and its
+# fix repairs the site for a visitor.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/common.sh"
 

@@ -1,5 +1,6 @@
 #!/bin/bash
-# `photon why` with ordinary URLs and kinds of listeners. It shows members only their project, and connects to no other server.
+# `photon why` with ordinary URLs and kinds of listeners. It shows members only their project,
+# and connects to no other server.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/common.sh"
 
