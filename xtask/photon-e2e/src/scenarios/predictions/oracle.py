@@ -14,6 +14,7 @@ from probes import INVENTORY, Violation, count_boots, find_broken
 
 Json = dict[str, Any]
 DOWN = ("unavailable", "lost")
+QUORUM = "quorum/cloud"
 UPLOADS = "uploads/cloud"
 # How long the cloud may take to reach a steady state.
 SETTLING_S = int(os.environ["WITHIN"])
@@ -123,6 +124,9 @@ def prediction_violations(pause: Json, broken: dict[str, str]) -> Iterator[str]:
     expected = predicted(check, *DOWN, "unknown")
     if any(error["check"] == "storage-full" for error in errors_in(pause["doctor"])):
         expected.add(UPLOADS)
+    # Managed records cannot change without quorum.
+    if QUORUM in expected:
+        expected.add("names/blog")
     for resource in sorted(broken.keys() - expected):
         yield f"{resource} is broken, which was not predicted: {broken[resource]}"
     for impact in check["impacts"]:
@@ -133,7 +137,7 @@ def prediction_violations(pause: Json, broken: dict[str, str]) -> Iterator[str]:
 def warning_violations(problems: list[Json], broken: dict[str, str]) -> Iterator[str]:
     kinds = {problem["check"] for problem in problems}
     # Lost quorum explains all other failures.
-    for resource in broken.keys() & {"quorum/cloud"} or broken:
+    for resource in broken.keys() & {QUORUM} or broken:
         warnings = WARNINGS.get(resource) or WARNINGS.get(kind_of(resource))
         if warnings and warnings.isdisjoint(kinds):
             yield f"{resource} is broken after one failure, and doctor listed none of {sorted(warnings)}"

@@ -116,14 +116,21 @@ def look_up(zone: str, expected: str) -> None:
 
 
 def visit(name: str, port: str) -> None:
-    """Requests a page twice from each of a name's addresses, so that both members get a turn."""
+    """Requests a page twice, so that both members get a turn. Like a browser, curl tries each of the addresses."""
     addresses = resolve(name, min(ADDRESSES.values()))
     if not addresses:
         raise Broken(f"{name} has no address")
-    for address in addresses:
-        url = f"http://{address}:{port}/"
-        if (pages := run(*CURL, url, url)) != 2 * b"guest":
-            raise Broken(f"{url} returns {pages!r}")
+    addresses.sort(key=lambda address: address not in ADDRESSES.values())
+    url = f"http://{name}:{port}/"
+    if (pages := run(*CURL, "--resolve", f"{name}:{port}:{','.join(addresses)}", url, url)) != 2 * b"guest":
+        raise Broken(f"{url} returns {pages!r}")
+
+
+def list_nodes(name: str) -> None:
+    """The name of a site on the nodes' own addresses must lead only to running nodes."""
+    addresses = set(resolve(name, min(ADDRESSES.values())))
+    if not addresses or addresses - set(ADDRESSES.values()):
+        raise Broken(f"{name} resolves to {sorted(addresses)}")
 
 
 def failure_of(resource: str) -> str | None:

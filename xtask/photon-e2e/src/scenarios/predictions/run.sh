@@ -8,7 +8,7 @@ scripts=$(dirname "$0")
 . "$scripts/events.sh"
 . "$scripts/conditions.sh"
 
-export WITHIN=150
+export WITHIN=${WITHIN:-150}
 seed=$((${SEED:?} & 0x7fffffff))
 RANDOM=$seed
 

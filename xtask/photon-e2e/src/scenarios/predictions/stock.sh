@@ -108,5 +108,6 @@ inventory() {
     echo 'addresses 192.168.1.220 ping 192.168.1.220'
     for name in "${!VIRTUAL_IPS[@]}"; do echo "sites $name visit $name.example.test 80"; done
     echo 'sites blog visit blog.example.test 8080'
+    echo 'names blog list_nodes blog.example.test'
     for name in example.test tenant.test; do echo "zones $name look_up $name 192.0.2.1"; done
 }
