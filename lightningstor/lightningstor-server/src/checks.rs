@@ -78,10 +78,15 @@ impl Checks {
         let backend = self.backend.name();
         let is_embedded = self.backend == Backend::Embedded;
         let own_node = nodes.node(&host(&self.own_address));
+        let is_own_store = |impact: &&Impact| impact.kind() == Kind::Quorum && impact.id == backend;
+        let store_outcome = nodes.earlier.iter().find(is_own_store).map(Impact::outcome);
         let (outcome, reason) = match own_node.filter(|node| is_embedded && node.is_off()) {
             Some(node) => {
                 let outcome = if node.is_lost { Outcome::Lost } else { Outcome::Unavailable };
                 (outcome, format!("their metadata is only on {}", node.name))
+            }
+            None if store_outcome == Some(Outcome::Lost) => {
+                (Outcome::Lost, format!("their metadata is in {backend}, which would be lost"))
             }
             None if !nodes.has_quorum(backend) => {
                 (Outcome::Unavailable, format!("their metadata is in {backend}, which would have no quorum"))

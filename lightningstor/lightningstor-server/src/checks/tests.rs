@@ -149,6 +149,17 @@ async fn objects_depend_only_on_their_own_metadata_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn objects_are_lost_with_their_metadata_store() {
+    let cluster = start(1, Copies).await;
+    let mut nodes = without("n2");
+    nodes.earlier.push(Impact::new(Kind::Quorum, Outcome::Lost, "FlareDB", "").with_ids("", "flaredb"));
+
+    let impacts = checks(&cluster, Backend::Flaredb).predict(&nodes).await.unwrap();
+
+    assert_eq!(outcomes(&impacts), [("all objects", Outcome::Lost)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn refused_uploads_are_expected_while_objects_stay_readable() {
     let cluster = start(3, Copies).await;
     let checks = checks(&cluster, Backend::Flaredb);

@@ -31,6 +31,10 @@ pub(super) async fn maintenance_keeps_objects_readable_and_postpones_the_rebuild
     script(run, "placement/maintenance.sh").await
 }
 
+pub(super) async fn damaged_and_missing_copies_do_not_count_as_redundancy(run: Run) -> Result<()> {
+    script(run, "placement/damage.sh").await
+}
+
 async fn run_case(run: Run, case: &str) -> Result<()> {
     symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
     let variables = vec![("CASE", case.to_owned()), ("SEED", run.seed.to_string())];

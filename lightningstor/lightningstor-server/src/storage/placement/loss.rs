@@ -92,14 +92,12 @@ impl Model {
     }
 
     /// Whether silent disks may hold all pieces of a block, which a census then lacks. A block is on a single
-    /// node only in a mirror, or until a new disk is filled.
+    /// disk only in a mirror, or until a new disk is filled.
     pub(crate) fn may_hide_blocks(&self, outage: &[Power]) -> bool {
-        match self.topology.count_domains(self.awaited_disks(outage).into_iter()) {
+        let is_mirror = self.topology.domains().len() <= 2;
+        match self.awaited_disks(outage).len() {
             0 => false,
-            1 => {
-                self.topology.domains().len() <= 2
-                    || (0..self.groups.len()).any(|group| self.is_filling(group))
-            }
+            1 => is_mirror || (0..self.groups.len()).any(|group| self.is_filling(group)),
             _ => true,
         }
     }

@@ -15,6 +15,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   135 placement::nearly_full_storage_survives_outages_replacements_and_drains "root ip python3 nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb   175 placement::objects_converge_to_the_scheme_after_growth_and_repairs "root ip python3 nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb   145 placement::restarted_node_catches_up_and_equal_nodes_fill_evenly "root ip python3 nft iptables qemu-system-x86_64 qemu-img",
+    Full Flaredb   120 placement::damaged_and_missing_copies_do_not_count_as_redundancy "root ip jq nft qemu-system-x86_64 qemu-img",
     Full Flaredb    78 placement::maintenance_keeps_objects_readable_and_postpones_the_rebuild "root ip jq nft qemu-system-x86_64 qemu-img" exclusive,
     Full Flaredb    21 objects::no_event_is_lost_when_the_receiver_or_the_server_is_killed "root ip python3",
     Full Flaredb    55 objects::webhooks_stay_within_the_network_limits_of_their_project "root ip jq python3 socat",

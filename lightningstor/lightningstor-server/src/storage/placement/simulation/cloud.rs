@@ -217,7 +217,9 @@ impl Cloud {
             return false;
         };
         let all_on = self.disks.iter().all(|disk| disk.is_on);
-        let promised = if all_on { topology.promised_tolerance(target) } else { 1 };
+        let running = topology.count_domains((0..self.disks.len()).filter(|disk| self.disks[*disk].is_on));
+        // The last running node takes uploads if it has two disks.
+        let promised = if all_on { topology.promised_tolerance(target) } else { usize::from(running > 1) };
         assert!(self.fatal_failures(&pieces) > promised, "an upload lacks redundancy: {pieces:?}");
         for piece in &pieces {
             self.disks[piece.disk].used_bytes += piece_bytes(piece.code);
