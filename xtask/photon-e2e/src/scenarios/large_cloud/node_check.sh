@@ -40,10 +40,10 @@ fill_objects() {
     head -c $OBJECT_BYTES /dev/urandom > object
     local put=(curl -f --no-progress-meter --aws-sigv4 aws:amz:us-east-1:s3 --user "$key"
         -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' -X PUT --data-binary @object)
-    eventually "${put[@]}" http://192.168.1.10:9000/bench/1
+    eventually "${put[@]}" http://127.0.0.1:9000/bench/1
     for first in $(seq 1 $BATCH "$OBJECTS"); do
         last=$((first + BATCH > OBJECTS ? OBJECTS : first + BATCH - 1))
-        "${put[@]}" --fail-early --parallel --parallel-immediate --parallel-max 64 "http://192.168.1.10:9000/bench/[$first-$last]"
+        "${put[@]}" --fail-early --parallel --parallel-immediate --parallel-max 64 "http://127.0.0.1:9000/bench/[$first-$last]"
         echo "$last objects after $SECONDS s" >&2
     done
 }
