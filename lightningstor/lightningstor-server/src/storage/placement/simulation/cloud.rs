@@ -221,6 +221,8 @@ impl Cloud {
         // The last running node takes uploads if it has two disks.
         let promised = if all_on { topology.promised_tolerance(target) } else { usize::from(running > 1) };
         assert!(self.fatal_failures(&pieces) > promised, "an upload lacks redundancy: {pieces:?}");
+        let has_two_disks = pieces.iter().any(|piece| piece.disk != pieces[0].disk);
+        assert!(all_on || has_two_disks, "an upload is on one disk: {pieces:?}");
         for piece in &pieces {
             self.disks[piece.disk].used_bytes += piece_bytes(piece.code);
         }
