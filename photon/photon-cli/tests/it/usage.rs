@@ -277,6 +277,8 @@ fn help_shows_examples() {
           status   Show the role, health and readiness problems of every cloud process
           doctor   Check quorum, processes, clocks, disks, certificates, the overlay and backups, and
                    suggest fixes
+          why      Follow a request from its DNS record to its instances, and name the first break and its
+                   fix
           silence  Accept a warning, or silence a problem for a time
           logs     Show the logs of this node's services
           notify   Send a webhook or mail when a problem begins and ends
