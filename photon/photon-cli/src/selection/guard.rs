@@ -5,6 +5,7 @@
 
 use anyhow::{Context as _, Result};
 use flashdns_proto::v1::GetQuotaRequest;
+use photon_projects::SYSTEM_PROJECT;
 use tonic::Status;
 
 use super::{
@@ -90,7 +91,8 @@ async fn require_visible(path: &str, project: &str, context: &Context, timeout_s
         let client = FlashDns::from_context(context, timeout_s)?;
         let request = client.request(GetQuotaRequest { project: project.to_owned() });
         client.project_zones().get_quota(request).await?;
-    } else if is_under(path, &["storage"]) {
+    } else if is_under(path, &["storage"]) && ![SYSTEM_PROJECT, "(system)"].contains(&project) {
+        // The system project has no record to look up.
         LightningStor::from_context(context, timeout_s)?.find_project(project).await?;
     }
     Ok(())
