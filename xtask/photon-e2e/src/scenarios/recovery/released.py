@@ -20,9 +20,11 @@ for file in released.glob("*.json"):
         if then.get("hardware"):
             # Instances from before this field have its default.
             then["hardware"].setdefault("os", "OTHER")
+        # These fields are also printed under their current names.
         if "machine" in (then.get("binding") or {}):
-            # The node is also printed under its current name.
             then["binding"].setdefault("node", then["binding"]["machine"])
+        for role in then.get("roles") or []:
+            role.setdefault("project_id", role["project"])
         for name in then.keys() - STATUS:
             may_rise = has_restored_disks and file.name.startswith("vm") and name in COUNTERS
             # The upgrade stores the owner in the record of an instance's port.
