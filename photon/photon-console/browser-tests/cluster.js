@@ -31,8 +31,10 @@ test("a node's failure is predicted, and a project's problems are listed", async
   await user.row(/quorum.*unaffected/).waitFor();
   await user.go("n1");
   await user.row(/quorum.*lost.*flaredb/).waitFor();
+  await user.audit("node-failure");
   await user.go("Overview", "Project");
   await user.row(/site-down.*default\/dead/).waitFor();
+  await user.audit("project-problems");
   photon("lb delete dead --yes");
 });
 

@@ -11,10 +11,10 @@ predicts() {
     jq -e --arg kind "$1" --arg outcome "$2" \
         "., .is_safe == $is_safe and any(.kinds[]; .kind == \$kind and .outcome == \$outcome)" check.json >&2
 }
-# serve_zone_from_n3 ZONE PROJECT: its only name server is n3.
-serve_zone_from_n3() {
+# create_zone ZONE PROJECT ADDRESS...: the addresses are those of its name server.
+create_zone() {
     photon dns zone create "$1" --project "$2" --name-server "ns.$1"
-    photon dns record create "$1" ns A 192.168.1.12
+    photon dns record create "$1" ns A "${@:3}"
 }
 
 up
@@ -35,12 +35,6 @@ refused n9 photon node check n9
 tenant shop
 refused 'may not' as shop node check n2
 
-echo 'An instance without failover is named, but does not lower the tolerance.'
-import_writer
-photon vm launch writer pet --memory 64M --no-network --node n4
-eventually predicts instances lost n4
-prints 'the cloud tolerates 1 failure, except for' status
-
 echo 'A service that does not answer is unknown.'
 mapfile -t balancers < <(for node in n1 n2 n3 n4; do process $node '^[^ ]*fiberlb'; done)
 kill -STOP "${balancers[@]}"
@@ -50,22 +44,29 @@ kill -CONT "${balancers[@]}"
 eventually photon node check n2
 
 echo "Maintenance warns of another project's resources, and stops at the operator's."
-serve_zone_from_n3 theirs.test shop
-eventually predicts zones unavailable n3
+create_zone theirs.test shop 192.168.1.12 192.168.1.13
+eventually predicts zones unavailable n3 n4
+photon node maintenance n4
+eventually prints 'tolerates no failure; without n3 and n4, zone shop/theirs.test' status
 prints 'can be switched off' photon node maintenance n3 2> remarks.log
 prints 'warning: without n3, zone shop/theirs.test' cat remarks.log
 predicts quorum unavailable n2
-jq -e '.absent_nodes == ["n3"]' check.json
-prints 'tolerates no failure' status
-serve_zone_from_n3 ours.test default
+jq -e '.absent_nodes == ["n3", "n4"]' check.json
+create_zone ours.test default 192.168.1.12 192.168.1.13
 refused 'do not switch n3 off' photon node maintenance n3
 prints ours.test cat refusal.log
-photon node maintenance n3 --cancel
-prints 'tolerates no failure; without n3, zone' status
+for node in n3 n4; do photon node maintenance $node --cancel; done
+
+echo 'An instance without failover is named, but does not lower the tolerance.'
+import_writer
+photon vm launch writer pet --memory 64M --no-network --node n4
+eventually predicts instances lost n4
+prints 'the cloud tolerates 1 failure, except for' status
 
 echo 'A drain and a removal name what they leave behind.'
+create_zone single.test default 192.168.1.12
 prints 'n3 is empty' photon node drain n3 2> remarks.log
-prints ours.test cat remarks.log
+prints single.test cat remarks.log
 photon node drain n3 --cancel
 photon node remove n4 --yes 2> remarks.log
 prints 'without n4, instance default/pet: lost' cat remarks.log
