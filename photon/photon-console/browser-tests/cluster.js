@@ -29,7 +29,7 @@ test("a node's failure is predicted, and a project's problems are listed", async
   await user.page.getByText("the cloud tolerates no failure").last().waitFor();
   await user.row(/^n2/).getByRole("link", { name: "What if it fails?" }).click();
   await user.row(/quorum.*unaffected/).waitFor();
-  await user.go("n1");
+  await user.page.getByRole("link", { name: "n1", exact: true }).click();
   await user.row(/quorum.*lost.*flaredb/).waitFor();
   await user.audit("node-failure");
   await user.go("Overview", "Project");

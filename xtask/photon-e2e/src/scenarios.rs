@@ -45,6 +45,7 @@ mod patroni;
 mod placement;
 mod power_cuts;
 mod prefixes;
+mod predictions;
 mod problems;
 mod public_dns;
 mod recovery;

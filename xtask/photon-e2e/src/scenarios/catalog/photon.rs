@@ -54,6 +54,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    45 recovery::stopped_replicas_become_a_working_cloud "root ip python3 qemu-system-x86_64 qemu-img",
     Full Flaredb    63 redundancy::real_votes_decide_tolerance_maintenance_and_failover "root ip jq nft",
     Full Flaredb    90 redundancy::node_check_informs_tolerance_maintenance_and_removal "root ip jq nft qemu-system-x86_64 qemu-img",
+    Full Flaredb   500 predictions::power_cuts_match_doctor_and_node_check "root ip jq nft iptables python3 curl dig ping cc qemu-system-x86_64 qemu-img" exclusive,
     Full Flaredb    62 redundancy::lost_voters_stop_after_recovery_and_restore "root ip nft jq",
     Full Flaredb     7 redundancy::login_by_name_works_through_nat "root ip nft",
     Full Flaredb    49 redundancy::certificates_heal_after_wrong_clocks "root ip nft cc openssl python3",
