@@ -35,7 +35,7 @@ test("a node's failure is predicted, and a project's problems are listed", async
   await user.go("Overview", "Project");
   await user.row(/site-down.*default\/dead/).waitFor();
   await user.audit("project-problems");
-  photon("lb delete dead --yes");
+  photon("lb delete dead --cascade --yes");
 });
 
 test("encryption is enabled from its problem", async () => {
