@@ -13,11 +13,14 @@ function outcomeBadge(outcome) {
   return badge(outcome.replace("_", " "), outcome === "unknown" ? "warn" : tone);
 }
 
-/** @type {(check: Cloud.NodeCheck) => Partial<Cloud.Impact>[]} */
+/**
+ * The rows have no `name`, by which the table would sort them.
+ * @type {(check: Cloud.NodeCheck) => (Partial<Cloud.Impact> & {resource?: string})[]}
+ */
 const impactRows = ({ kinds, impacts }) =>
   kinds.flatMap(({ kind, outcome }) => {
     const affected = impacts.filter((impact) => impact.kind === kind);
-    return affected.length ? affected : [{ kind, outcome }];
+    return affected.length ? affected.map(({ name, ...impact }) => ({ ...impact, resource: name })) : [{ kind, outcome }];
   });
 
 /** @param {Cloud.NodeCheck} check */
@@ -27,12 +30,12 @@ const showCheck = (check) => [
     html`<p>Also counted as off, being down or in maintenance: ${check.absent_nodes.join(", ")}</p>`,
   table(impactRows(check), {
     noun: "resources",
-    key: ({ kind, id, name, reason }) => `${kind} ${id} ${name} ${reason}`,
+    key: ({ kind, id, resource, reason }) => `${kind} ${id} ${resource} ${reason}`,
     columns: {
       Kind: ({ kind }) => kind,
       Outcome: ({ outcome = "" }) => outcomeBadge(outcome),
       Project: ({ project }) => project,
-      Name: ({ name }) => name,
+      Name: ({ resource }) => resource,
       Why: ({ reason }) => reason,
     },
   }),
