@@ -83,9 +83,10 @@ function migration({ service, migration_phase: phase, is_paused, source_records,
 
 const diagnose = () => cloud.call("Nodes/Diagnose", {});
 
-/** @param {Cloud.Process} process */
-function processHealth({ health, reason }) {
-  const isRoutine = !reason || /^gossip: (\d+) of \1 other nodes are alive$/.test(reason);
+/** @type {(process: Cloud.Process, all: Cloud.Process[]) => Content} */
+function processHealth({ health, reason, node }, all) {
+  const isOnlyNode = reason === "gossip: no other nodes discovered yet" && all.every((other) => other.node === node);
+  const isRoutine = !reason || isOnlyNode || /^gossip: (\d+) of \1 other nodes are alive$/.test(reason);
   if (health === "ready") return isRoutine ? badge(health, "good", reason) : badge("degraded", "warn", reason);
   return badge(health.replace("_", " "), health === "draining" ? "warn" : "bad", reason);
 }
@@ -99,7 +100,7 @@ const Services = () =>
       columns: {
         Process: ({ name }) => name,
         Node: ({ node }) => node,
-        Health: processHealth,
+        Health: (process) => processHealth(process, processes),
         Role: ({ role }) => role,
         Endpoint: ({ endpoint }) => mono(endpoint),
         Version: ({ version }) => version,
