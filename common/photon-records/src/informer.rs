@@ -39,6 +39,9 @@ pub struct Informer<W, P> {
     desired: W,
     /// True if the desired state has changed since the last plan was published.
     is_plan_stale: bool,
+    /// The latest revision from the store, even if it changed nothing in the desired state.
+    watched_version: Version,
+    progress: watch::Sender<Version>,
     /// When to fall back to the checkpoint. `None` after the first list or the fallback.
     restore_at: Option<Instant>,
     saved_version: Version,
@@ -74,6 +77,8 @@ impl<W: DesiredState, P: Plan<W>> Informer<W, P> {
             listing: W::default(),
             desired: W::default(),
             is_plan_stale: false,
+            watched_version: Version::ABSENT,
+            progress: watch::Sender::new(Version::ABSENT),
             restore_at: Some(Instant::now() + INITIAL_LIST_TIMEOUT),
             saved_version: Version::ABSENT,
             save_at: Instant::now(),
@@ -103,12 +108,21 @@ impl<W: DesiredState, P: Plan<W>> Informer<W, P> {
         move || replan.notify_one()
     }
 
+    /// Returns a receiver for the revision up to which the latest plan is complete. Read it before the plan.
+    ///
+    /// Plans' own versions do not tell which node is behind: a node that has just listed the records has a
+    /// higher one than its peers, until the next change.
+    pub fn progress(&self) -> watch::Receiver<Version> {
+        self.progress.subscribe()
+    }
+
     /// Runs until `shutdown` is cancelled, then writes a final checkpoint.
     pub async fn run(mut self, shutdown: CancellationToken) {
         while shutdown.run_until_cancelled(self.step()).await.is_some() {
             if mem::take(&mut self.is_plan_stale) {
                 self.publish();
             }
+            self.progress.send_replace(self.watched_version);
         }
         while self.saving.join_next().await.is_some() {}
         if self.needs_save() {
@@ -156,6 +170,7 @@ impl<W: DesiredState, P: Plan<W>> Informer<W, P> {
         match update {
             Update::Page(page) => self.apply_page(page),
             Update::Revision(revision) => {
+                self.watched_version = revision.version;
                 self.is_plan_stale |= self.desired.apply(revision);
                 self.condition.ok();
             }
@@ -172,6 +187,7 @@ impl<W: DesiredState, P: Plan<W>> Informer<W, P> {
         if next.is_none() {
             let mut state = mem::take(&mut self.listing);
             state.set_version(revision);
+            self.watched_version = revision;
             if state.has_unread() && self.restore_at.is_some() {
                 // Only the checkpoint has the last readable values from before the restart.
                 self.desired = self.load_checkpoint().unwrap_or_default();

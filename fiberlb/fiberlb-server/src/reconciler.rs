@@ -43,6 +43,8 @@ const LOOKUPS_MAX: usize = 8;
 pub(crate) struct Reconciler {
     pub(crate) node: String,
     pub(crate) plans: watch::Receiver<Arc<Plan>>,
+    /// The revision up to which the latest plan is complete.
+    pub(crate) progress: watch::Receiver<Version>,
     pub(crate) editor: Editor,
     pub(crate) projects: Projects,
     pub(crate) nodes: NodeCache,
@@ -76,9 +78,10 @@ impl Reconciler {
             return None;
         }
         let live_nodes = self.nodes.living().await.ok()?;
+        let progress = *self.progress.borrow();
         let plan = Arc::clone(&self.plans.borrow());
         let is_current =
-            plan.version > Version::ABSENT && live_nodes.values().all(|node| node.version <= plan.version);
+            progress > Version::ABSENT && live_nodes.values().all(|node| node.version <= progress);
         is_current.then(|| (plan, live_nodes.values().filter_map(|node| node.public_address).collect()))
     }
 

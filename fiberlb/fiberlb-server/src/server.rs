@@ -134,6 +134,7 @@ impl Service for FiberLb {
             Reconciler {
                 node: traffic.node.clone(),
                 plans: traffic.plans.clone(),
+                progress: traffic.progress.clone(),
                 editor: editor.clone(),
                 projects: projects.clone(),
                 nodes: nodes.clone(),
@@ -195,6 +196,7 @@ fn start_data_plane(
         context.spawn_watcher("sealing keys", keys.watch(informer.replanner()));
     }
     let informer = informer.with_takeover(&context.takeover);
+    let progress = informer.progress();
     context.tasks.spawn_critical("feed", informer.run(context.tasks.shutdown()));
     node_access::start(&name, plans.clone(), &reports, cloud, context);
     stats::spawn_reporter(&name, &scoreboard, store, context);
@@ -205,7 +207,7 @@ fn start_data_plane(
         store,
         context,
     );
-    let traffic = NodeTraffic { node: name, plans, logs, takeover: context.takeover.clone() };
+    let traffic = NodeTraffic { node: name, plans, progress, logs, takeover: context.takeover.clone() };
     context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(traffic.clone())));
     Ok((scoreboard, traffic))
 }

@@ -5,6 +5,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use fiberlb_balance::{Member, stats::LATENCY_BOUNDS_US};
 use fiberlb_proto::v1::{GetNodeTrafficRequest, GetNodeTrafficResponse, MemberCounters};
 use futures::FutureExt as _;
+use metadata_store::Version;
 use photon_runtime::Takeover;
 use prometheus_client::{
     collector::Collector,
@@ -32,6 +33,8 @@ static READERS: Semaphore = Semaphore::const_new(1);
 pub(crate) struct NodeTraffic {
     pub(crate) node: String,
     pub(crate) plans: watch::Receiver<Arc<Plan>>,
+    /// The revision up to which the latest plan is complete.
+    pub(crate) progress: watch::Receiver<Version>,
     pub(crate) logs: LogFiles,
     pub(crate) takeover: Takeover,
 }

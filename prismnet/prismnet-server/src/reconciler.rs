@@ -75,6 +75,8 @@ pub(crate) struct NodeDiagnostics {
     pub(crate) vxlan_port: u16,
     pub(crate) service_namespace: Option<Arc<ServiceNamespace>>,
     pub(crate) plans: watch::Receiver<Arc<Plan>>,
+    /// The revision up to which the latest plan is complete.
+    pub(crate) progress: watch::Receiver<Version>,
     /// The node's current status.
     pub(crate) reports: watch::Receiver<NodeStatusRecord>,
 }
@@ -100,6 +102,7 @@ pub(crate) fn start(
         condition,
     )?;
     let informer = informer.with_takeover(&context.takeover);
+    let progress = informer.progress();
     context.tasks.spawn_critical("feed", informer.run(context.tasks.shutdown()));
     let drops = DropCounters::default();
     let reports = StatusReporter::new(config.registry.node_name(), config.advertised_url(context));
@@ -172,6 +175,7 @@ pub(crate) fn start(
         service_namespace,
         reports: status_updates,
         plans,
+        progress,
     })
 }
 

@@ -15,6 +15,8 @@ use super::*;
 use crate::fixtures::{Item, TIMEOUT, item, store};
 
 const PREFIX: &str = "/shop/items/";
+/// A record that is not part of the desired state.
+const STATUS: &str = "/shop/items/status";
 
 /// Item names by key.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -36,6 +38,9 @@ impl DesiredState for Items {
     }
 
     fn put(&mut self, key: &str, value: &[u8]) -> bool {
+        if key == STATUS {
+            return false;
+        }
         match decode(key, value) {
             Ok(Item { name, .. }) => self.names.insert(key.to_owned(), name).is_none(),
             Err(_) => self.unread.insert(key.to_owned()),
@@ -107,6 +112,24 @@ async fn changes_reach_plan_and_final_checkpoint() {
     tokio::join!(informer.run(shutdown.clone()), edits);
     let saved = Checkpoint::open(&dir.path().join("data"), Items::FILE).unwrap().load::<Items>();
     assert_eq!(saved.unwrap().unwrap().names.into_values().collect::<Vec<_>>(), ["b"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn progress_passes_revisions_that_change_no_plan() {
+    let dir = TempDir::new().unwrap();
+    let store = store(&dir).await;
+    let (informer, mut plans) = new_informer(&store, &dir);
+    let mut progress = informer.progress();
+    let shutdown = CancellationToken::new();
+    let edits = async {
+        store.create(&format!("{PREFIX}a"), encode(&item("a")).unwrap()).await.unwrap();
+        wait_for_plan(&mut plans, &["a"]).await;
+        let version = store.create(STATUS, encode(&item("up")).unwrap()).await.unwrap();
+        timeout(TIMEOUT, progress.wait_for(|progress| *progress >= version)).await.unwrap().unwrap();
+        assert!(plans.borrow().0 < version);
+        shutdown.cancel();
+    };
+    tokio::join!(informer.run(shutdown.clone()), edits);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -40,9 +40,11 @@ impl Api {
             return None;
         }
         let live_nodes = self.nodes.living().await.ok()?;
-        let plan = self.data_plane.as_ref()?.plans.borrow();
+        let data_plane = self.data_plane.as_ref()?;
+        let progress = *data_plane.progress.borrow();
+        let plan = data_plane.plans.borrow();
         let is_current =
-            plan.version > Version::ABSENT && live_nodes.values().all(|node| node.version <= plan.version);
+            progress > Version::ABSENT && live_nodes.values().all(|node| node.version <= progress);
         (is_current && live_nodes.keys().next() == self.local_node.as_ref()).then(|| plan.dns_names())
     }
 }
