@@ -9,6 +9,7 @@ mod probes;
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
+use metadata_store::Version;
 use photon_records::Machines;
 use photon_runtime::{
     Condition, Context,
@@ -51,6 +52,7 @@ pub(crate) fn start(node: &NodeDiagnostics, nodes: Machines<NodeStatusRecord>, c
         cursors: Cursors::default(),
     };
     let probes = async move {
+        drop(monitor.node.reports.wait_for(has_started).await);
         loop {
             next_tick(INTERVAL).await;
             let plan = Arc::clone(&monitor.node.plans.borrow());
@@ -110,7 +112,8 @@ impl Monitor {
     async fn find_silent_peers(&self, plan: &Plan) -> Option<Vec<String>> {
         let namespace = self.node.service_namespace.clone()?;
         let living = timeout(INTERVAL, self.nodes.living()).await.ok()?.ok()?;
-        let peers = living.into_keys().filter_map(|name| Some((plan.peer_address(&name)?, name)));
+        let started = living.into_iter().filter(|(_, status)| has_started(status));
+        let peers = started.filter_map(|(name, _)| Some((plan.peer_address(&name)?, name)));
         let peers = peers.collect();
         let result = spawn_blocking(move || probes::overlay(&namespace, peers)).await.ok()?;
         result.inspect_err(|error| tracing::debug!(%error, "could not probe the overlay")).ok()
@@ -151,6 +154,11 @@ fn host_links(plan: &Plan) -> impl Iterator<Item = HostLink<'_>> {
         let PlugRecord::Host { index, address } = port.attachment else { return None };
         Some(HostLink { port, index, address })
     })
+}
+
+/// Until its first pass has loaded the data path, a node that has booted passes no packets.
+fn has_started(status: &NodeStatusRecord) -> bool {
+    status.version > Version::ABSENT
 }
 
 fn has_paths(plan: &Plan) -> bool {
