@@ -10,10 +10,7 @@ use lightningstor_proto::v1::UnreadableObject;
 use metadata_store::StoreError;
 use photon_dial::next_tick;
 use photon_runtime::{errors::chain, health::Condition};
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep},
-};
+use tokio::{sync::watch, time::Instant};
 
 use super::{Doctor, inspection::Inspection, inventory::Inventory, names::resolve_names, probe::Probe};
 use crate::{
@@ -24,7 +21,8 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// How often the leader checks without a cause.
 const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
-/// A check is followed by a pause of this many times its duration.
+/// A check is followed by a pause of this many times its duration. If it found losses, a disk that returns
+/// ends the pause.
 const PAUSE_FACTOR: u32 = 10;
 const FIX: &str = "list them with `photon storage doctor`; bring back their disks, delete them, or run: \
                    photon restore BACKUP --bucket NAME";
@@ -44,8 +42,10 @@ impl Doctor {
         leadership: watch::Receiver<bool>,
         notice: Condition,
     ) {
-        let mut checked_state = None;
+        let mut checked_disks = Vec::new();
+        let mut checked_version = None;
         let mut checked_at = Instant::now();
+        let mut paused_until = checked_at;
         let mut is_pending = false;
         loop {
             next_tick(POLL_INTERVAL).await;
@@ -55,13 +55,18 @@ impl Doctor {
             }
             let is_responsive = |disk: &_| !self.disks.is_unresponsive(*disk);
             let disks: Vec<_> = view.readable_disks().filter(is_responsive).collect();
-            let state = Some((disks, view.placement_version));
-            let is_due = state != checked_state || checked_at.elapsed() > CHECK_INTERVAL;
+            let may_have_recovered = is_pending && disks.iter().any(|disk| !checked_disks.contains(disk));
+            if Instant::now() < paused_until && !may_have_recovered {
+                continue;
+            }
+            let has_changed = disks != checked_disks || Some(view.placement_version) != checked_version;
+            let is_due = has_changed || checked_at.elapsed() > CHECK_INTERVAL;
             is_pending |= blocks.take_failed_read() || is_due && *leadership.borrow();
             if !is_pending {
                 continue;
             }
-            checked_state = state;
+            checked_disks = disks;
+            checked_version = Some(view.placement_version);
             checked_at = Instant::now();
             match Box::pin(self.describe_losses()).await {
                 Ok(Some(problem)) => notice.warn(problem, FIX),
@@ -74,7 +79,8 @@ impl Doctor {
                     continue;
                 }
             }
-            sleep(checked_at.elapsed().saturating_sub(self.recheck_delay) * PAUSE_FACTOR).await;
+            let duration = checked_at.elapsed().saturating_sub(self.recheck_delay);
+            paused_until = Instant::now() + duration * PAUSE_FACTOR;
         }
     }
 
