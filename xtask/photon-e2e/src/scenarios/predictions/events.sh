@@ -2,7 +2,7 @@
 # Operator actions and faults that end before a pause. Each leaves a healthy cloud of four to six nodes.
 # shellcheck disable=SC2154,SC2034 # The variables are shared with nodes.sh and run.sh.
 
-EVENTS=(join removal lost_node reboot crash blackout replaced_disk damaged_objects damaged_database partition)
+EVENTS=(join removal lost_node reboot crash blackout replaced_disk damaged_objects damaged_database partition restore)
 
 event_join() {
     if ((${#nodes[@]} == 6)); then event_removal; fi
@@ -132,4 +132,18 @@ event_partition() {
     eventually of db ".machine != \"$node\""
     upload recent 4 100000
     plug "$node"
+}
+
+# The restore takes away resources that the checks have seen. The oracle rejects any prediction about them.
+event_restore() {
+    local options=(--data "$(operator_node)" --passphrase-file passphrase)
+    record 'back up, add an instance and a site, and restore in place'
+    echo 'correct horse battery' > passphrase
+    mkdir "backup-$pause"
+    photon backup create "$PWD/backup-$pause" "${options[@]}"
+    photon net port create inner --name later
+    launch later
+    site later --listen 8081 --member instance:later:80
+    refused later photon node check "$(of later .machine)"
+    photon restore "backup-$pause"/*.tar.age --yes "${options[@]}"
 }

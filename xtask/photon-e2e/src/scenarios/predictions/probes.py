@@ -47,8 +47,9 @@ def s3(key_file: str, *arguments: str) -> bytes:
 
 
 def upload() -> None:
-    url = f"https://{min(ADDRESSES.values())}:9000/scratch/noise"
-    s3("objects.key", "-T", "noise.raw", url)
+    """Uploads 1 MiB, the size that the prediction is about."""
+    url = f"https://{min(ADDRESSES.values())}:9000/scratch/probe"
+    s3("objects.key", "-T", "guest.raw", url)
     s3("objects.key", "-X", "DELETE", url)
 
 
@@ -127,9 +128,9 @@ def visit(name: str, port: str) -> None:
 
 
 def list_nodes(name: str) -> None:
-    """The name of a site on the nodes' own addresses must lead only to running nodes."""
+    """The name of a site on the nodes' own addresses must lead to exactly the running nodes."""
     addresses = set(resolve(name, min(ADDRESSES.values())))
-    if not addresses or addresses - set(ADDRESSES.values()):
+    if addresses != set(ADDRESSES.values()):
         raise Broken(f"{name} resolves to {sorted(addresses)}")
 
 

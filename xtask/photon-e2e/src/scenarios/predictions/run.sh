@@ -17,7 +17,7 @@ choose() {
     shift $((RANDOM % $#))
     choice=$1
 }
-# choose_step WORD...: the first pauses of ten consecutive seeds cover all events and conditions.
+# choose_step WORD...: the first pauses of eleven consecutive seeds cover all events and conditions.
 choose_step() {
     if ((pause == 1)); then set -- "${@:seed % $# + 1:1}"; fi
     choose "$@"
