@@ -12,6 +12,7 @@ mod records;
 
 use metadata_store::Backend;
 use photon_checks::{Checker, Impact, NodeLoss, ResourceProblem};
+use photon_records::unix_ms;
 use photon_runtime::Context;
 use tonic::Status;
 
@@ -78,7 +79,8 @@ impl Checker for Checks {
             let host = observation.hosts.get(&instance.record.machine);
             let is_node_dead = host.is_some_and(|host| host.is_dead);
             found.extend(problems::broken_reference(instance, &ports));
-            found.extend(problems::failure(instance, report.as_ref(), is_node_dead, &ports));
+            let failure = problems::failure(instance, report.as_ref(), is_node_dead, &ports);
+            found.extend(failure.or_else(|| problems::crash(instance, &report?, unix_ms())));
         }
         Ok(found)
     }

@@ -74,7 +74,10 @@ use self::{
     transfer_slots::TransferSlots,
     workers::Workers,
 };
-pub(crate) use self::{messages::IO_ERROR, transfers::TemporarySnapshot};
+pub(crate) use self::{
+    messages::{IO_ERROR, RESTARTED},
+    transfers::TemporarySnapshot,
+};
 use crate::{
     api::Peers,
     backups::Targets,

@@ -29,6 +29,8 @@ const PROJECTS_MAX: usize = 30;
 const ERRORS_MAX: usize = 200;
 const PROCESSES_MAX: usize = 2;
 const SUMMARIES: &str = "projects";
+/// The kind whose resource works again, and which is never an error.
+const RECOVERED: &str = "instance-crash";
 
 /// The problems by source, or why it gave none. The reason is empty if another problem explains it.
 pub type Answers = BTreeMap<String, Result<Vec<ResourceProblem>, String>>;
@@ -97,8 +99,7 @@ impl Resources {
         let distinct = self.distinct();
         if distinct.values().any(|(source, found)| *source == "sites" && found.kind == "broken-reference") {
             // FiberLB's notice counts the same unpublished names, for all projects together.
-            let notices = findings.found.keys().filter(|id| id.starts_with("DNS names/fiberlb/"));
-            findings.consequences.extend(notices.cloned());
+            findings.consequences.insert("DNS names/fiberlb".to_owned());
         }
         let own = distinct.values().filter(|(_, found)| is_operators(found));
         let mut causes: BTreeSet<_> = own.flat_map(|(_, found)| found.references.iter().cloned()).collect();
@@ -188,5 +189,6 @@ fn to_problem(found: &ResourceProblem) -> Problem {
         true => found.name.clone(),
         false => format!("{}/{}", found.project, found.name),
     };
-    problem(is_operators(found), &found.kind, &subject, &found.message, &found.fix)
+    let is_error = is_operators(found) && found.kind != RECOVERED;
+    problem(is_error, &found.kind, &subject, &found.message, &found.fix)
 }

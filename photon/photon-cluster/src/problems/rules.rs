@@ -44,6 +44,7 @@ const ERROR_NOTICES: &[&str] = &[
 const DISK_NOTICES: &[&str] = &["disk-failed", "disk-missing"];
 /// The kinds of notices that describe a whole service, and are listed once.
 const SERVICE_NOTICES: &[&str] = &[
+    "DNS names",
     "budgets",
     "ca-renewed",
     "capacity",
@@ -213,14 +214,13 @@ fn check_notices(rows: &[ProcessRow], has_quorum: bool, findings: &mut Findings)
                 findings.add(&row.id(), [process_problem(row, is_error, kind, &notice.problem, &notice.fix)]);
             }
         }
-        let has_disk_notice = row.warnings.iter().any(|notice| DISK_NOTICES.contains(&notice.check.as_str()));
         for (name, note) in row.notes.iter().filter(|_| row.is_ready()) {
             let message = format!("{name}: {note}");
             let (kind, fix) = match name.as_str() {
                 // The gossip note only counts the other nodes.
                 "gossip" => continue,
                 // The notice reports the same disk, with the right fix.
-                "placement" | "disks" if has_disk_notice => continue,
+                "placement" | "disks" if causes::lacks_disk(row) => continue,
                 "disks" if causes::only_names_absent_hosts(note, &absent_storage) => continue,
                 "damage" => {
                     ("disk", "check its disk, then move those files out of the data directory".to_owned())

@@ -6,14 +6,17 @@ use photon_records::Stored;
 use super::{ports::Ports, records::name_or_id};
 use crate::{
     metadata::records::{GuestRecord, GuestState, InstanceRecord, NicRecord, Power},
-    reconciler::IO_ERROR,
+    reconciler::{IO_ERROR, RESTARTED},
 };
+
+/// How long a crash is reported after the restart.
+const CRASH_AGE_MAX_MS: u64 = 3_600_000;
 
 pub(super) fn has_failed(report: Option<&GuestRecord>) -> bool {
     report.is_some_and(|report| report.state == GuestState::Failed)
 }
 
-/// Reports an instance that has failed or hangs. A guest that is restarted after a crash is not reported.
+/// Reports an instance that has failed or hangs.
 pub(super) fn failure(
     instance: &Stored<InstanceRecord>,
     report: Option<&GuestRecord>,
@@ -54,6 +57,20 @@ pub(super) fn failure(
     problem.references = ports.references(instance);
     problem.causes = causes;
     Some(problem)
+}
+
+/// Reports an instance that runs again after a recent crash.
+pub(super) fn crash(
+    instance: &Stored<InstanceRecord>,
+    report: &GuestRecord,
+    now_unix_ms: u64,
+) -> Option<ResourceProblem> {
+    let cause = report.reason.strip_prefix(RESTARTED)?;
+    let name = name_or_id(&instance.record.name, instance.id);
+    let message = format!("instance {name} crashed and was restarted{cause}");
+    let fix = format!("look for a lack of memory on node {}: photon vm show {name}", instance.record.machine);
+    let is_recent = now_unix_ms.abs_diff(report.since_unix_ms) < CRASH_AGE_MAX_MS;
+    is_recent.then(|| ResourceProblem::new("instance-crash", &instance.project, &name, message, fix))
 }
 
 /// Reports an instance whose port has been deleted. The message names the first such port.

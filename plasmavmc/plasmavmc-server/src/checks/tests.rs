@@ -20,7 +20,7 @@ use crate::{
         VolumeRecord,
     },
     plan::examples,
-    reconciler::IO_ERROR,
+    reconciler::{IO_ERROR, RESTARTED},
 };
 
 const INSTANCE: Uuid = Uuid::from_u128(1);
@@ -261,6 +261,18 @@ fn only_involuntary_states_are_problems() {
         assert_eq!(problem.is_some(), is_problem, "{report:?}");
         assert!(problem.is_none_or(|problem| (problem.causes == ["node/host-1"]) == is_node_dead));
     }
+}
+
+#[test]
+fn crash_is_reported_for_an_hour() {
+    let instance = stored(INSTANCE, examples::instance(&[], &[]));
+    let restarted = report(GuestState::Running, &format!("{RESTARTED}: it was killed"));
+
+    let problem = problems::crash(&instance, &restarted, 3_599_000).unwrap();
+
+    assert_eq!(problem.message, "instance web crashed and was restarted: it was killed");
+    assert_eq!(problems::crash(&instance, &restarted, 3_600_000), None);
+    assert_eq!(problems::crash(&instance, &report(GuestState::Running, ""), 0), None);
 }
 
 #[test]

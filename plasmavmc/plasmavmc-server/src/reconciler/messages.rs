@@ -19,6 +19,8 @@ pub(super) const BOOTED_WITHOUT_TEMPLATE: &str = "it was booted because its node
 /// The checks recognize a guest that waits for its disk by this text, also in the reports of older nodes.
 pub(crate) const IO_ERROR: &str =
     "a write has failed, usually because the node's disk is full; the guest continues when it succeeds";
+/// Likewise, the start of the status message after a crash.
+pub(crate) const RESTARTED: &str = "it was restarted, because the guest exited";
 const UNBOOTABLE: &str = "its BIOS has found nothing to boot; an image for UEFI needs --firmware uefi";
 /// The remaining shutdown time is rounded up to a multiple of this.
 const COUNTDOWN_STEP_S: u64 = 5;
@@ -52,10 +54,11 @@ pub(super) fn settled(instance: &Instance, observed: &ObservedState) -> GuestRec
         (Some(run), _) if run.has_io_error => (GuestState::Paused, IO_ERROR.to_owned()),
         (Some(run), _) if run.is_unbootable => (current_state(record, observed), UNBOOTABLE.to_owned()),
         (Some(_), None) => (current_state(record, observed), observed.replication.failover_warning(instance)),
-        (Some(_), Some(crash)) => (
-            current_state(record, observed),
-            format!("it was restarted, because the guest exited: {}", crash.reason),
-        ),
+        (Some(_), Some(crash)) => {
+            let warning = observed.replication.failover_warning(instance);
+            let separator = if warning.is_empty() { "" } else { "; " };
+            (current_state(record, observed), format!("{RESTARTED}: {}{separator}{warning}", crash.reason))
+        }
         (None, Some(crash)) if steps::is_crash_looping(record, observed) && record.power != Power::Off => {
             let reason = format!("the guest has crashed {} times in a row: {}", crash.count, crash.reason);
             (GuestState::Failed, reason)

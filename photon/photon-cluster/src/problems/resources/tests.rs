@@ -76,7 +76,7 @@ fn unpublished_name_sends_one_message() {
     let mut broken = site("default", "shop");
     broken.kind = "broken-reference".to_owned();
     let mut findings = Findings::default();
-    findings.add("fiberlb/n1", [warning("DNS names", "fiberlb/n1", "", "")]);
+    findings.add("fiberlb", [warning("DNS names", "fiberlb", "", "")]);
 
     resources(Ok(vec![broken])).check(&[], true, &mut findings);
 

@@ -1,18 +1,18 @@
-//! Attributes problems to a node that is down or in maintenance, so that one cause sends one message.
+//! Attributes problems to an absent node, process or disk, so that one cause sends one message.
 //!
 //! Lost quorum and lost objects are never attributed: maintenance does not make them expected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Evidence;
+use super::{DISK_NOTICES, Evidence};
 use crate::{
     maintenance::IN_MAINTENANCE,
     problems::{findings::Findings, is_error, processes::ProcessRow},
 };
 
 const REDUCED_QUORUM: &str = "quorum/cloud";
-/// The warnings that any node's absence brings about.
-const CONSEQUENCES: [&str; 2] = ["failover", "objects-degraded"];
+/// The warnings that the absence of a node brings about, or of one process of this service.
+const CONSEQUENCES: [(&str, &str); 2] = [("failover", "plasmavmc"), ("objects-degraded", "lightningstor")];
 
 pub(super) fn attribute(evidence: &Evidence<'_>, findings: &mut Findings) {
     let mut planned = BTreeSet::new();
@@ -26,18 +26,26 @@ pub(super) fn attribute(evidence: &Evidence<'_>, findings: &mut Findings) {
             causes.entry(problem.subject.clone()).or_insert_with(|| problem.id.clone());
         }
     }
-    if causes.is_empty() {
-        return;
-    }
     for node in &planned {
         cover_maintenance(node, evidence.processes, findings);
     }
-    let consequences =
-        findings.found.iter().filter(|(_, finding)| CONSEQUENCES.contains(&&*finding.problem.kind));
-    findings.consequences.extend(consequences.map(|(id, _)| id.clone()));
+    for (kind, service) in CONSEQUENCES {
+        let mut rows = evidence.processes.iter().filter(|row| row.service() == service);
+        if !causes.is_empty() || rows.any(|row| !row.is_ready() || lacks_disk(row)) {
+            let consequences = findings.found.iter().filter(|(_, finding)| finding.problem.kind == kind);
+            findings.consequences.extend(consequences.map(|(id, _)| id.clone()));
+        }
+    }
 
-    let unready_stores = evidence.processes.iter().filter(|row| row.is_store() && !row.is_ready());
-    let voters: BTreeSet<_> = unready_stores.map(|row| row.node.clone().unwrap_or_default()).collect();
+    let mut voters = BTreeSet::new();
+    for row in evidence.processes.iter().filter(|row| row.is_store() && !row.is_ready()) {
+        let node = row.node.clone().unwrap_or_default();
+        let process = format!("process/{}", row.id());
+        if findings.found.contains_key(&process) {
+            causes.entry(node.clone()).or_insert(process);
+        }
+        voters.insert(node);
+    }
     let is_explained = !voters.is_empty() && voters.iter().all(|node| causes.contains_key(node));
     let quorum = findings.found.get(REDUCED_QUORUM).map(|finding| finding.problem.clone());
     let Some(quorum) = quorum.filter(|quorum| is_explained && is_error(quorum)) else { return };
@@ -49,6 +57,10 @@ pub(super) fn attribute(evidence: &Evidence<'_>, findings: &mut Findings) {
     } else {
         findings.consequences.insert(quorum.id);
     }
+}
+
+pub(super) fn lacks_disk(row: &ProcessRow) -> bool {
+    row.warnings.iter().any(|notice| DISK_NOTICES.contains(&notice.check.as_str()))
 }
 
 /// A node in maintenance may be off, or be stopping or starting.

@@ -75,6 +75,11 @@ impl Cloud {
         })
     }
 
+    fn notified(&self) -> Vec<String> {
+        let Findings { found, consequences, .. } = self.evaluate();
+        found.into_keys().filter(|id| !consequences.contains(id)).collect()
+    }
+
     fn summary(&self) -> String {
         let problems = self.evaluate().into_problems();
         let lines: Vec<_> = problems.iter().map(|found| format!("{} {}", found.severity, found.id)).collect();
@@ -144,9 +149,22 @@ fn dead_node_explains_degraded_objects_but_not_lost_ones() {
 
     cloud.power_off("c");
 
-    let Findings { found, consequences, .. } = cloud.evaluate();
-    let notified: Vec<_> = found.into_keys().filter(|id| !consequences.contains(id)).collect();
-    assert_eq!(notified, ["node/c", "objects-lost/lightningstor"]);
+    assert_eq!(cloud.notified(), ["node/c", "objects-lost/lightningstor"]);
+}
+
+#[test]
+fn stopped_process_sends_one_message() {
+    for (service, kind) in [("lightningstor", "objects-degraded"), ("plasmavmc", "failover")] {
+        let mut cloud = Cloud::healthy();
+        let mut row = process(service, "a");
+        row.warnings = vec![Warning { check: kind.into(), problem: "p".into(), fix: "f".into() }];
+        cloud.processes.extend([row, ProcessRow { health: Health::NoAnswer, ..process(service, "c") }]);
+        assert_eq!(cloud.notified(), [format!("process/{service}/c")]);
+    }
+    let mut cloud = Cloud::healthy();
+    cloud.processes[2].health = Health::NoAnswer;
+    assert_eq!(cloud.notified(), ["process/flaredb/c"]);
+    assert!(cloud.evaluate().found["process/flaredb/c"].problem.message.ends_with("no further failure"));
 }
 
 #[test]

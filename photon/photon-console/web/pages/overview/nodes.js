@@ -17,6 +17,7 @@ const INSPECTION_TIMEOUT_MS = 4000;
 const RESOURCE_KINDS = [
   "broken-reference",
   "certificate-renewal",
+  "instance-crash",
   "instance-failed",
   "project",
   "public-port",

@@ -39,7 +39,6 @@ open_ports() {
 sees() { diff <(as "$1" -o json doctor | jq -r 'map(.subject) | sort | join(" ")') <(echo "${*:2}"); }
 
 up
-join 2
 add_channels
 serve pc 80
 serve pc 81
@@ -48,6 +47,10 @@ photon dns zone create named.test
 photon lb create wiki --listen 8080 --member 192.168.1.20:81
 photon lb create named --listen 8081 --member 192.168.1.20:80 --dns-name www.named.test
 photon lb create secure --listen 8443 --member 192.168.1.20:80 --certificate site.crt --key site.key
+
+# The name follows the nodes, although no load balancer changes.
+join 2
+eventually prints 192.168.1.11 photon dns record list named.test
 
 for project in shop quiet; do tenant $project; done
 for number in {1..7}; do as shop lb create "dead$number" --listen "810$number" --member 192.168.1.20:9 --no-wait; done
@@ -63,6 +66,8 @@ kill -STOP "$qemu"
 eventually doctor_says 'any(.check == "instance-failed" and .subject == "default/hung" and .level == "error")'
 photon lb create symptom --listen 8082 --member instance:hung:80 --no-wait
 eventually doctor_says 'any(.check == "site-down" and .subject == "default/symptom")'
+
+photon vm launch writer killed --memory 64M
 
 # Ports and intact references are checked once a minute.
 export WITHIN=180

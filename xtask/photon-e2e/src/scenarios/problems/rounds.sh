@@ -58,8 +58,8 @@ cause() {
     eval "$cause"
     caused_at[$kind]=$EPOCHSECONDS
 }
-# The problems of other projects than `default` are only listed.
-is_notified() { [[ $kind != project ]]; }
+# The problems of other projects than `default` are only listed. `broken-reference` speaks for `DNS names`.
+is_notified() { [[ $kind != project && $kind != "DNS names" ]]; }
 expect_beginning() {
     if is_notified; then
         eventually notified_at began
