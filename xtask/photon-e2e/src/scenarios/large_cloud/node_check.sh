@@ -7,6 +7,8 @@
 : "${INSTANCES:=1000}" "${OBJECTS:=1000000}" "${SETTLE_SECONDS:=30}" "${MEASURED_SECONDS:=60}"
 # Smaller objects are stored in the database, and depend on no disk.
 OBJECT_BYTES=8200
+# Three copies would take half as much space again.
+export LIGHTNINGSTOR__DISKS__REDUNDANCY=2+1
 BATCH=10000
 ROUNDS=5
 

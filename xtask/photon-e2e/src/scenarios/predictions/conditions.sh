@@ -71,7 +71,8 @@ begin_full_object_disks() {
         df --output=size -k "$node.disk" | tail -1 > "$node.size"
         fill "$node.disk" "$RESERVED_MIB"
     done
-    upload recent 24 100000 || prints 'storage is full' cat upload.log
+    fails upload recent 200 1M
+    prints 'storage is full' cat upload.log
 }
 end_full_object_disks() {
     local node
