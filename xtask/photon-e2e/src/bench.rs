@@ -76,7 +76,7 @@ pub(crate) enum Bench {
         json: Option<PathBuf>,
     },
     /// Measure `photon node check` and the CPU time at rest, on three nodes with many instances and objects.
-    /// Needs root and up to 30 GiB of disk space.
+    /// Needs root and about 10 GiB of disk space.
     NodeCheck {
         /// Number of instances.
         #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(3..=1_000))]

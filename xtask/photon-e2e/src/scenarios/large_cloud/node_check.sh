@@ -5,8 +5,10 @@
 . "$(dirname "$0")/figures.sh"
 
 : "${INSTANCES:=1000}" "${OBJECTS:=1000000}" "${SETTLE_SECONDS:=30}" "${MEASURED_SECONDS:=60}"
-# Smaller objects are stored in the database, and depend on no disk.
+# Twice as many as the check would list. The others are stored in the database, which fills four times as fast.
+: "${OBJECTS_ON_DISKS:=100000}"
 OBJECT_BYTES=8200
+INLINE_BYTES=100
 # Three copies would take half as much space again.
 export LIGHTNINGSTOR__DISKS__REDUNDANCY=2+1
 BATCH=10000
@@ -44,6 +46,7 @@ fill_objects() {
         -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' -X PUT --data-binary @object)
     eventually "${put[@]}" http://127.0.0.1:9000/bench/1
     for first in $(seq 1 $BATCH "$OBJECTS"); do
+        if ((first > OBJECTS_ON_DISKS)); then truncate -s $INLINE_BYTES object; fi
         last=$((first + BATCH > OBJECTS ? OBJECTS : first + BATCH - 1))
         "${put[@]}" --fail-early --parallel --parallel-immediate --parallel-max 64 "http://127.0.0.1:9000/bench/[$first-$last]"
         echo "$last objects after $SECONDS s" >&2
