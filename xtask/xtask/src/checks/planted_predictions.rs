@@ -26,6 +26,8 @@ struct Bug {
     name: &'static str,
     /// The scenario's condition that exposes the bug.
     condition: &'static str,
+    /// On the four nodes, `4+2` stores copies.
+    scheme: &'static str,
     /// The start of the expected report. Any other failure is no evidence.
     violation: &'static str,
 }
@@ -34,16 +36,19 @@ const BUGS: [Bug; 3] = [
     Bug {
         name: "upload-to-one-node",
         condition: "full_object_disks",
+        scheme: "4+2",
         violation: "violation: objects/recent is broken after one failure",
     },
     Bug {
         name: "loss-ignores-objects",
         condition: "outage",
+        scheme: "2+1",
         violation: "violation: objects/large is broken, which was not predicted",
     },
     Bug {
         name: "standby-ignores-cordon",
         condition: "cordon",
+        scheme: "2+1",
         violation: "violation: instances/db is broken after one failure",
     },
 ];
@@ -57,7 +62,7 @@ fn detect(harness: &Path, bug: &Bug) -> Result<()> {
     let mut scenario = Command::new(harness);
     scenario.args(["run", "--repro", &format!("1/{SCENARIO}")]).current_dir(workspace::root());
     scenario.env("PHOTON_PLANTED_BUG", bug.name).env("CONDITION", bug.condition);
-    scenario.envs([("PAUSES", "1"), ("NODES", "4"), ("SCHEME", "2+1"), ("EVENT", "crash")]);
+    scenario.envs([("PAUSES", "1"), ("NODES", "4"), ("SCHEME", bug.scheme), ("EVENT", "crash")]);
     let report = String::from_utf8_lossy(&scenario.output()?.stdout).into_owned();
     let violation = report.lines().find(|line| line.contains(bug.violation));
     let violation =
