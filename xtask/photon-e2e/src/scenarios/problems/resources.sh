@@ -35,6 +35,7 @@ open_ports() {
         | length == 3 and contains(["S3 on n2", "DNS on n2", "default/named"])'
     unblock n2
 }
+is_named() { photon dns record list named.test | grep -F "$1"; }
 # sees PROJECT SUBJECTS: a member's whole list.
 sees() { diff <(as "$1" -o json doctor | jq -r 'map(.subject) | sort | join(" ")') <(echo "${*:2}"); }
 
@@ -48,9 +49,13 @@ photon lb create wiki --listen 8080 --member 192.168.1.20:81
 photon lb create named --listen 8081 --member 192.168.1.20:80 --dns-name www.named.test
 photon lb create secure --listen 8443 --member 192.168.1.20:80 --certificate site.crt --key site.key
 
-# The name follows the nodes, although no load balancer changes.
+# The name follows a node through a crash, which changes no record that the plan depends on.
 join 2
-eventually prints 192.168.1.11 photon dns record list named.test
+eventually is_named 192.168.1.11
+stop n2 KILL
+eventually fails is_named 192.168.1.11
+up_at n2
+eventually is_named 192.168.1.11
 
 for project in shop quiet; do tenant $project; done
 for number in {1..7}; do as shop lb create "dead$number" --listen "810$number" --member 192.168.1.20:9 --no-wait; done
