@@ -19,7 +19,7 @@ use std::{convert::Infallible, mem, sync::Arc, task::Poll};
 
 use bytes::Bytes;
 use futures::{
-    FutureExt as _, StreamExt as _,
+    FutureExt as _, StreamExt as _, TryStreamExt as _,
     future::BoxFuture,
     stream::{self, BoxStream},
 };
@@ -32,8 +32,10 @@ use prost_reflect::{DynamicMessage, MethodDescriptor};
 use tonic::{Status, body::Body, client::Grpc, codec::EncodeBody, metadata::MetadataMap};
 use tower::Service;
 
+pub(super) use self::codec::CONTROL_API_OPTIONS;
 use self::{codec::DynamicCodec, reader::MessageReader};
 use super::{
+    error_details::transcode_details,
     oversized::translate_oversized_error,
     protocol::{self, Protocol},
     service::Handler,
@@ -92,7 +94,12 @@ impl Handler for JsonHandler {
             if rpc.protocol == Protocol::Json && !is_json(request.headers()) {
                 return rpc.protocol.unsupported_media_type();
             }
-            rpc.transcode(request).await.unwrap_or_else(|status| rpc.protocol.error_response(status))
+            match rpc.transcode(request).await {
+                Ok(response) => response,
+                Err(status) => {
+                    rpc.protocol.error_response(transcode_details(status, rpc.method.parent_pool()))
+                }
+            }
         }
         .boxed()
     }
@@ -120,6 +127,8 @@ impl JsonRpc {
                 Protocol::Json if !is_watch => start::wait_for_acceptance(responses).await?,
                 _ => responses,
             };
+            let pool = self.method.parent_pool().clone();
+            let responses = responses.map_err(move |status| transcode_details(status, &pool)).boxed();
             return Ok(stream_lines(responses, self.protocol));
         }
         let response = client.client_streaming(request, path, codec).await?;

@@ -9,6 +9,8 @@ use http_body::Frame;
 use serde::Serialize;
 use tonic::{Code, Status, body::Body};
 
+use super::error_details::json_details;
+
 const GRPC: &[u8] = b"application/grpc";
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const NDJSON: HeaderValue = HeaderValue::from_static("application/x-ndjson");
@@ -66,6 +68,8 @@ struct GatewayError<'a> {
 struct ConnectError<'a> {
     code: &'a str,
     message: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    details: Option<&'a [serde_json::Value]>,
 }
 
 /// The last line of a JSON stream that failed.
@@ -182,7 +186,7 @@ impl Protocol {
 
 impl<'a> ConnectError<'a> {
     fn from_status(status: &'a Status) -> Self {
-        Self { code: code_name(status.code()), message: status.message() }
+        Self { code: code_name(status.code()), message: status.message(), details: json_details(status) }
     }
 }
 

@@ -189,6 +189,12 @@ fn error_schema() -> Value {
                 "type": "string",
                 "description": "A human-readable explanation. Its wording can change.",
             },
+            "details": {
+                "type": "array",
+                "description": "Machine-readable details, if any. Each has a protobuf `type`, its encoding \
+                    in Base64 (`value`), and its fields as JSON (`debug`).",
+                "items": {"type": "object"},
+            },
         },
         "required": ["code", "message"],
     })

@@ -14,7 +14,7 @@ use crate::grpc::protocol::Protocol;
 const GATEWAY_OPTIONS: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);
 /// The control API also uses protobuf field names, so that responses match their documentation. It includes
 /// fields that are 0 or empty.
-const CONTROL_API_OPTIONS: SerializeOptions = GATEWAY_OPTIONS.skip_default_fields(false);
+pub(in crate::grpc) const CONTROL_API_OPTIONS: SerializeOptions = GATEWAY_OPTIONS.skip_default_fields(false);
 
 /// A codec that encodes any message and decodes messages of the given type.
 #[derive(Clone, Debug)]

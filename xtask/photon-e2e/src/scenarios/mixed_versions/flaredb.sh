@@ -136,6 +136,9 @@ for node in 1 2 3; do configure $node "$members"; done
 for node in 1 2 3; do serve $node; done
 for node in 1 2 3; do eventually admin $node readyz; done
 db 1 namespace create notes
+# Snapshots get several chunks, which only this version would compress.
+db 1 namespace create ballast
+for key in {1..30}; do db 1 put ballast "$key" "$(printf '%0100000d' "$key")"; done
 
 for check in check_transfer check_election check_snapshot; do
     $check 1 2
@@ -148,6 +151,17 @@ curl -fsS -m 30 --cacert "$FLAREDB_CA" -H "Authorization: Bearer $(cat "$FLAREDB
     -d '{"namespace": "notes", "writes": [{"key": "Y3VybA==", "put": "MQ=="}]}' "$(url 2)/photon.flaredb.v1.KvCas/Commit"
 records=$((records + 1))
 verify
+
+# The release's client has only a token and its user agent. It needs the bare details to follow a redirect, to
+# tell a quota from an overload that is worth retrying, and to describe a lost revision in its own words.
+old_client() { timeout 60 "$old" --endpoints "$(url 3)" "$@" 2>&1; }
+transfer_to 2
+old_client namespace create small --keys-max 1
+old_client put small first value
+{ old_client put small second value || true; } | grep '^error: namespace "small" is at its quota'
+{ old_client watch small --from 99 || true; } | grep 'read anew'
+old_client member transfer-leader 3
+status 3 '.role == "leader"'
 
 check_membership 1 4
 check_membership 2 5
