@@ -15,6 +15,7 @@ use chainfire_store::{
     internal::{self, Caller, Outcome, command::Request as Proposal},
     refusal::{self, Refusal},
 };
+use flaredb_node::reads;
 use prost::Message as _;
 use tonic::{Status, transport::Channel};
 
@@ -58,7 +59,7 @@ impl Deref for Api {
 impl Api {
     /// The current users, roles and permissions.
     pub(crate) fn auth(&self) -> Result<Arc<Auth>, Status> {
-        self.store.auth().map_err(status::unreadable)
+        reads::lookup_now(|| self.store.auth()).map_err(status::unreadable)
     }
 
     /// The highest revision that this node's clients may have seen: the replica's, or a later one sent in a
@@ -154,7 +155,7 @@ impl Api {
         read: impl FnOnce(&chainfire_store::Store) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, Status> {
         let store = self.store.clone();
-        let join_result = tokio::task::spawn_blocking(move || read(&store)).await;
+        let join_result = reads::spawn(move || read(&store)).await;
         let result = join_result.map_err(|_stopped| status::refused(refusal::STOPPED))?;
         result.map_err(status::unreadable)
     }

@@ -25,6 +25,10 @@ impl Commands for StoreCommands {
         self.0.apply(entries, applied)
     }
 
+    fn prefetch(&self, entries: &[Entry<'_>]) {
+        self.0.prefetch(entries);
+    }
+
     fn owns_state(&self) -> bool {
         self.0.owns_region()
     }

@@ -17,6 +17,8 @@ use chainfire_store::{
     },
     refusal,
 };
+use flaredb_engine::cache_only;
+use flaredb_node::reads;
 use futures::future::join;
 use parking_lot::Mutex;
 use photon_runtime::next_tick;
@@ -96,7 +98,7 @@ impl LeaseExpiry {
             if !api.is_leader() {
                 return Err(status::refused(refusal::NO_LEADER));
             }
-            match self.renew(api, id).map_err(status::unreadable)? {
+            match self.renew(api, id).await.map_err(status::unreadable)? {
                 Some(Renewal::Renewed { ttl_s }) => return Ok(ttl_s),
                 Some(Renewal::Unknown) => return Ok(0),
                 Some(Renewal::Pending) => self.work_added.notify_one(),
@@ -108,19 +110,37 @@ impl LeaseExpiry {
     }
 
     /// Returns `None` if this node is not an initialized leader.
-    fn renew(&self, api: &Api, id: i64) -> Result<Option<Renewal>, StoreError> {
-        self.with_lease(api, id, |deadlines, now| deadlines.renew(id, now))
+    async fn renew(&self, api: &Api, id: i64) -> Result<Option<Renewal>, StoreError> {
+        self.with_lease(api, id, |deadlines, now| deadlines.renew(id, now)).await
     }
 
     /// Returns `None` if this node is not an initialized leader, and `Some(None)` if the lease does not
     /// exist.
-    pub(crate) fn time_to_live(&self, api: &Api, id: i64) -> Result<Option<Option<TimeToLive>>, StoreError> {
-        self.with_lease(api, id, |deadlines, now| deadlines.time_to_live(id, now))
+    pub(crate) async fn time_to_live(
+        &self,
+        api: &Api,
+        id: i64,
+    ) -> Result<Option<Option<TimeToLive>>, StoreError> {
+        self.with_lease(api, id, |deadlines, now| deadlines.time_to_live(id, now)).await
+    }
+
+    /// Like [`Self::with_lease_now`], but waits for the disk without the lock, which other tasks block on.
+    async fn with_lease<T>(
+        &self,
+        api: &Api,
+        id: i64,
+        work: impl Fn(&mut Deadlines, Duration) -> T,
+    ) -> Result<Option<T>, StoreError> {
+        if let Some(result) = cache_only(|| self.with_lease_now(api, id, &work)) {
+            return result;
+        }
+        reads::lookup(|| api.store.lease(id)).await?;
+        self.with_lease_now(api, id, work)
     }
 
     /// Syncs one lease from the store, then runs `work`. The store is read under the deadlines lock;
     /// otherwise a stale read could revive an expired lease or drop a newly granted one.
-    fn with_lease<T>(
+    fn with_lease_now<T>(
         &self,
         api: &Api,
         id: i64,
@@ -149,7 +169,7 @@ impl LeaseExpiry {
         loop {
             let cursor = self.in_term(term, |deadlines, _| deadlines.scan_cursor());
             let applied = store.region().applied().index;
-            let granted = store.granted(cursor.unwrap_or_default(), LEASES_MAX)?;
+            let granted = reads::lookup_now(|| store.granted(cursor.unwrap_or_default(), LEASES_MAX))?;
             let advanced = self.in_term(term, |deadlines, now| deadlines.record_scan(&granted, applied, now));
             if advanced != Some(true) {
                 return Ok(());
@@ -239,7 +259,8 @@ impl Leader for Api {
     }
 
     fn has_lease(&self, lease: &LeaseEpoch) -> Result<bool, StoreError> {
-        Ok(self.store.lease(lease.id)?.is_some_and(|found| found.epoch == lease.epoch))
+        let stored = reads::lookup_now(|| self.store.lease(lease.id))?;
+        Ok(stored.is_some_and(|found| found.epoch == lease.epoch))
     }
 
     async fn commit(&self, request: Request) -> Result<Outcome, Status> {

@@ -23,6 +23,7 @@ use chainfire_store::{
     internal::{Caller, command::Request as Proposal, outcome::Outcome},
     refusal,
 };
+use flaredb_node::reads;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tonic::Status;
 
@@ -163,7 +164,7 @@ impl Api {
         loop {
             changes.mark_unchanged();
             if let Some(kv) = &predecessor
-                && self.still_exists(kv)?
+                && self.still_exists(kv).await?
             {
                 self.wait_for_change(&mut changes).await?;
                 continue;
@@ -177,7 +178,11 @@ impl Api {
         let own_record =
             KeyValue { key: entry.key.clone(), create_revision: entry.revision, ..KeyValue::default() };
         // The lock is acquired only if the lease is still alive.
-        if self.still_exists(&own_record)? { Ok(()) } else { Err(status::refused(refusal::LEASE_NOT_FOUND)) }
+        if self.still_exists(&own_record).await? {
+            Ok(())
+        } else {
+            Err(status::refused(refusal::LEASE_NOT_FOUND))
+        }
     }
 
     async fn wait_for_change(&self, changes: &mut watch::Receiver<()>) -> Result<(), Status> {
@@ -188,8 +193,8 @@ impl Api {
     }
 
     /// Whether the key still exists with the same create revision.
-    fn still_exists(&self, kv: &KeyValue) -> Result<bool, Status> {
-        let stored = self.store.record(&kv.key).map_err(status::unreadable)?;
+    async fn still_exists(&self, kv: &KeyValue) -> Result<bool, Status> {
+        let stored = reads::lookup(|| self.store.record(&kv.key)).await.map_err(status::unreadable)?;
         Ok(stored.is_some_and(|stored| stored.create_revision == kv.create_revision))
     }
 

@@ -10,7 +10,7 @@ use chainfire_store::{
     Store,
     internal::{Caller, MemberAttributes, command::Request},
 };
-use flaredb_node::{Admission, Host, Hosted, Identity, OpenError, Settings};
+use flaredb_node::{Admission, Host, Hosted, Identity, OpenError, Settings, reads};
 use flaredb_raft::{Connector, Leadership};
 use parking_lot::Mutex;
 use photon_runtime::client::Endpoint;
@@ -203,7 +203,7 @@ impl Node {
     pub(crate) async fn publish_attributes(self: Arc<Self>) {
         let attributes = self.attributes();
         loop {
-            match self.store.members() {
+            match reads::lookup_now(|| self.store.members()) {
                 Ok(members) if members.contains(&attributes) => return,
                 Ok(_) => self.propose_attributes(&attributes).await,
                 Err(error) => tracing::debug!(%error, "the members cannot be read yet"),

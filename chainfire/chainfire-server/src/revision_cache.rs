@@ -8,6 +8,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use chainfire_store::{Events, Revision, Store, StoreError};
 use flaredb_engine::EventLimits;
+use flaredb_node::reads;
 use tokio::sync::Mutex;
 
 /// Limits for one history read.
@@ -64,7 +65,7 @@ impl RecentRevisions {
 
     async fn history(&self, from: i64) -> Result<Batch, StoreError> {
         let store = self.store.clone();
-        let result = tokio::task::spawn_blocking(move || store.events(from, BATCH)).await;
+        let result = reads::spawn(move || store.events(from, BATCH)).await;
         // The task is cancelled only at runtime shutdown, which also ends the watch.
         let Events { revisions, next } = result.map_err(|_cancelled| StoreError::Installing)??;
         Ok(Batch { revisions: revisions.into_iter().map(Arc::new).collect(), next })

@@ -1,6 +1,7 @@
 //! The [`Store`] type: applies log entries and gives access to leases, alarms, members and auth state.
 
 mod mend;
+mod prefetch;
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -4,13 +4,14 @@
 use bytes::Bytes;
 use rocksdb::DBRawIterator;
 
-use crate::{Engine, EngineError, NamespaceId, ReadError, Region, engine::RAW, keys};
+use crate::{EngineError, NamespaceId, ReadError, Region, cache_only::lookup_options, engine::RAW, keys};
 
 impl Region {
     /// Reads one aux row.
     pub fn aux(&self, namespace: NamespaceId, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        self.guarded_read(|| {
-            let row = self.engine().db.get_cf(self.engine().family(RAW)?, keys::record(namespace, key))?;
+        self.guarded_lookup(|| {
+            let row_key = keys::record(namespace, key);
+            let row = self.engine().db.get_cf_opt(self.engine().family(RAW)?, row_key, &lookup_options())?;
             Ok(row.map(Bytes::from))
         })
     }
@@ -23,9 +24,10 @@ impl Region {
         end: &[u8],
         limit: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
-        self.guarded_read(|| {
+        self.guarded_lookup(|| {
             let engine = self.engine();
-            let options = Engine::total_order_before(keys::record(namespace, end));
+            let mut options = lookup_options();
+            options.set_iterate_upper_bound(keys::record(namespace, end));
             let rows = engine.db.raw_iterator_cf_opt(engine.family(RAW)?, options);
             Ok(read(rows, &keys::record(namespace, start), limit)?)
         })

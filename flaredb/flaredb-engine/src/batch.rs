@@ -57,6 +57,7 @@ pub(crate) struct CommittedBatch {
     pub(crate) table: Table,
     /// The namespaces that were changed or removed.
     pub(crate) touched: Vec<NamespaceId>,
+    pub(crate) raw_cache_bytes: usize,
     pub(crate) changed_keys: Vec<ChangedKey>,
     pub(crate) rewritten: BTreeSet<NamespaceId>,
 }
@@ -329,8 +330,9 @@ impl<'a> Batch<'a> {
         self.update_cache(result.is_ok());
         result?;
         let touched = self.changed.union(&self.removed).copied().collect();
+        let raw_cache_bytes = self.recent_writes.raw_bytes();
         let Self { table, changed_keys, rewritten, .. } = self;
-        Ok(CommittedBatch { table, touched, changed_keys, rewritten })
+        Ok(CommittedBatch { table, touched, raw_cache_bytes, changed_keys, rewritten })
     }
 
     /// The `cas` keys of all puts in this batch, including restored ones.

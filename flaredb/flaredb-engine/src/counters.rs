@@ -3,8 +3,10 @@
 use crate::{
     EngineError, NamespaceId, NamespaceInfo, ReadError, Region, RegionId,
     batch::Batch,
+    cache_only::{lookup_options, require_disk},
     codec::{take_u32, take_u64},
     engine::META,
+    namespace::PROJECT_ID_FLAG,
     region,
     transaction::Transaction,
 };
@@ -54,6 +56,7 @@ impl Counters {
 impl Region {
     /// Returns an upper bound on the revisions of all namespaces, including deleted ones.
     pub fn last_revision(&self) -> Result<u64, ReadError> {
+        require_disk()?;
         let row = self.engine().db.get_cf(self.engine().family(META)?, region::counters_key(self.id()))?;
         let deleted_max =
             row.map_or(Ok(0), |row| Counters::decode(&row).map(|counters| counters.revision))?;
@@ -67,7 +70,8 @@ impl Region {
     /// When the state cannot be read, or is being replaced by a snapshot.
     pub fn placeholder_namespace(&self, name: &str) -> Result<NamespaceInfo, ReadError> {
         let key = region::counters_key(self.id());
-        let row = self.guarded_read(|| Ok(self.engine().db.get_cf(self.engine().family(META)?, key)?))?;
+        let meta = self.engine().family(META)?;
+        let row = self.guarded_lookup(|| Ok(self.engine().db.get_cf_opt(meta, key, &lookup_options())?))?;
         let counters = row.map(|row| Counters::decode(&row)).transpose()?;
         // During a restore, the counter is a revision that the restored namespaces will use.
         let counters = counters.filter(|counters| counters.restore_id.is_empty());
@@ -98,8 +102,9 @@ pub(crate) fn add_namespace_at(
     let mut counters = Counters::read(batch, region)?;
     counters.last_id += 1;
     counters.write(batch, region);
-    let info =
-        NamespaceInfo { id: NamespaceId(counters.last_id), oldest_revision: info.revision + 1, ..info };
+    let flag = if info.project().is_some() { PROJECT_ID_FLAG } else { 0 };
+    let id = NamespaceId(counters.last_id | flag);
+    let info = NamespaceInfo { id, oldest_revision: info.revision + 1, ..info };
     batch.update(info.clone());
     Ok(info)
 }

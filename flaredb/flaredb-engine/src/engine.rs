@@ -3,9 +3,9 @@
 use std::{path::Path, sync::Arc};
 
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBCompressionType,
-    DEFAULT_COLUMN_FAMILY_NAME, Env, FlushOptions, ReadOptions, SliceTransform, WriteBatch,
-    WriteBufferManager, WriteOptions, properties,
+    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB,
+    DBCompressionType, DEFAULT_COLUMN_FAMILY_NAME, Env, FlushOptions, ReadOptions, SliceTransform,
+    WriteBatch, WriteBufferManager, WriteOptions, properties,
 };
 
 use crate::{
@@ -239,6 +239,12 @@ fn family_options(name: &str, cache: &Cache, small_disk: bool) -> rocksdb::Optio
     // Outside the cache, index and filter memory would grow with the data.
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_cache_index_and_filter_blocks_with_high_priority(true);
+    // A whole table's filter has hundreds of KiB, and would be read again after each eviction. Partitions have
+    // 4 KiB, and only the small index over them stays in memory. Each table records its own layout, so tables
+    // with and without partitions can be mixed, in every release.
+    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    blocks.set_partition_filters(true);
+    blocks.set_pin_top_level_index_and_filter(true);
     // Every read checks the L0 files.
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     let mut options = rocksdb::Options::default();
@@ -271,7 +277,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::Applied;
+    use crate::{Applied, NamespaceId, versions::VersionReader};
 
     #[test]
     fn l0_backlog_is_detected_before_write_stall() {
@@ -288,6 +294,47 @@ mod tests {
         assert!(region.is_compaction_lagging().unwrap());
         region.merge().unwrap();
         assert!(!region.is_compaction_lagging().unwrap());
+    }
+
+    /// Opens the database with the unpartitioned indexes and filters of earlier releases.
+    fn open_unpartitioned(path: &Path) -> Engine {
+        let families = FAMILIES.map(|name| {
+            let mut blocks = BlockBasedOptions::default();
+            blocks.set_bloom_filter(BLOOM_BITS, false);
+            blocks.set_whole_key_filtering(name != CAS);
+            let mut options = family_options(name, &Cache::new_lru_cache(0), false);
+            options.set_block_based_table_factory(&blocks);
+            ColumnFamilyDescriptor::new(name, options)
+        });
+        Engine::open_with(Options::default(), |options, _| DB::open_cf_descriptors(&options, path, families))
+            .unwrap()
+    }
+
+    #[test]
+    fn partitioned_and_unpartitioned_tables_can_be_mixed() {
+        // Enough for several filter partitions.
+        const RECORDS: u32 = 8_000;
+        let dir = tempfile::tempdir().unwrap();
+        let namespace = NamespaceId(1);
+        for round in 0..3 {
+            let engine = match round {
+                1 => Engine::open(dir.path(), Options::default()).unwrap(),
+                _ => open_unpartitioned(dir.path()),
+            };
+            let mut batch = WriteBatch::default();
+            for number in round * RECORDS..(round + 1) * RECORDS {
+                let row = keys::version(namespace, &number.to_le_bytes(), 7, true);
+                batch.put_cf(engine.family(CAS).unwrap(), row, b"value");
+            }
+            engine.write(batch).unwrap();
+            engine.flush().unwrap();
+
+            let mut reader = VersionReader::open(&engine).unwrap();
+            for number in 0..2 * RECORDS {
+                let version = reader.newest_owned(namespace, &number.to_le_bytes()).unwrap();
+                assert_eq!(version.is_some(), number < (round + 1) * RECORDS, "{number} in round {round}");
+            }
+        }
     }
 
     #[test]

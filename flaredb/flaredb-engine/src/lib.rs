@@ -27,6 +27,7 @@
 mod apply;
 mod aux_rows;
 mod batch;
+mod cache_only;
 mod codec;
 mod compaction;
 mod counters;
@@ -45,6 +46,7 @@ mod keys;
 mod memory;
 mod namespace;
 pub mod planted;
+mod prefetch;
 mod raw;
 mod read;
 mod recent;
@@ -59,6 +61,7 @@ mod versions;
 mod visit;
 
 pub use apply::REUSED_IDEMPOTENCY_ID;
+pub use cache_only::cache_only;
 pub use engine::{Durability, Engine, Options, RegionId};
 pub use error::{EngineError, OpenError, ReadError};
 pub use events::{EventBatch, EventLimits, EventRecord, RevisionEvents};

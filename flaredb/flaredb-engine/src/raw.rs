@@ -6,6 +6,7 @@ use rocksdb::ReadOptions;
 
 use crate::{
     Engine, EngineError, NamespaceId, ReadError, Region,
+    cache_only::lookup_options,
     codec::{take_u8, take_u64},
     engine::RAW,
     keys,
@@ -94,8 +95,10 @@ impl Region {
     /// Reads a record from this replica's applied state.
     pub fn raw_get(&self, namespace: NamespaceId, key: &[u8]) -> Result<Option<RawRecord>, ReadError> {
         let engine = self.engine();
-        let encoded =
-            self.guarded_read(|| Ok(engine.db.get_cf(engine.family(RAW)?, keys::record(namespace, key))?))?;
+        let row_key = keys::record(namespace, key);
+        let encoded = self.guarded_lookup(|| {
+            Ok(engine.db.get_cf_opt(engine.family(RAW)?, row_key, &lookup_options())?)
+        })?;
         let Some(row) = encoded.map(|row| Row::decode(row.into())).transpose()? else { return Ok(None) };
         let key = Bytes::copy_from_slice(key);
         Ok(row.value.map(|value| RawRecord { key, value, ts: row.ts }))
@@ -104,8 +107,9 @@ impl Region {
     /// Returns the timestamp of the winning put or delete of `key`, or 0 if no row is stored.
     pub fn raw_ts(&self, namespace: NamespaceId, key: &[u8]) -> Result<u64, ReadError> {
         let engine = self.engine();
-        self.guarded_read(|| {
-            let row = engine.db.get_pinned_cf(engine.family(RAW)?, keys::record(namespace, key))?;
+        self.guarded_lookup(|| {
+            let row_key = keys::record(namespace, key);
+            let row = engine.db.get_pinned_cf_opt(engine.family(RAW)?, row_key, &lookup_options())?;
             let Some(row) = row else { return Ok(0) };
             let (ts, _) = take_u64(&row, ROW_KIND)?;
             Ok(ts)

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::{
     EngineError, NamespaceId, NamespaceInfo, ReadError, Region,
+    cache_only::lookup_options,
     engine::{CAS, META},
     keys,
     recent::Current,
@@ -26,7 +27,7 @@ impl Region {
     /// # Errors
     /// If the namespace does not exist or the state cannot be read.
     pub fn get(&self, namespace: NamespaceId, key: &[u8]) -> Result<(Option<Versioned>, u64), ReadError> {
-        self.guarded_read(|| {
+        self.guarded_lookup(|| {
             let revision = self.with_namespace(namespace, |info| info.revision);
             let revision = revision.ok_or(ReadError::NoNamespace(namespace.0))?;
             let latest = match self.get_cached(namespace, key)? {
@@ -63,7 +64,7 @@ impl Region {
         let engine = self.engine();
         let row = keys::version(namespace, key, version, true);
         // The row is missing if it has since been superseded and compacted.
-        let value = engine.db.get_pinned_cf(engine.family(CAS)?, row)?;
+        let value = engine.db.get_pinned_cf_opt(engine.family(CAS)?, row, &lookup_options())?;
         Ok(value.map(|value| (version, Some(Bytes::copy_from_slice(&value)))))
     }
 
@@ -87,7 +88,8 @@ pub(crate) fn namespace_in(
     region: &Region,
     namespace: NamespaceId,
 ) -> Result<NamespaceInfo, ReadError> {
-    let row = view.get_cf(region.engine().family(META)?, region::namespace_key(region.id(), namespace))?;
+    let key = region::namespace_key(region.id(), namespace);
+    let row = view.get_cf_opt(region.engine().family(META)?, key, lookup_options())?;
     let row = row.ok_or(ReadError::NoNamespace(namespace.0))?;
     Ok(NamespaceInfo::decode(&row)?)
 }

@@ -106,7 +106,7 @@ impl VersionCache {
         self.shard(&key).write().unwrap_or_else(PoisonError::into_inner).set(key, current);
     }
 
-    fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let shards = self.shards.iter();
         shards.map(|shard| shard.read().unwrap_or_else(PoisonError::into_inner).bytes()).sum()
     }
@@ -148,8 +148,8 @@ impl RecentWrites {
         self.strong.set_capacity(self.bytes_max - self.raw.bytes().min(self.bytes_max / 2));
     }
 
-    pub(crate) fn bytes(&self) -> usize {
-        self.strong.bytes() + self.raw.bytes()
+    pub(crate) fn raw_bytes(&self) -> usize {
+        self.raw.bytes()
     }
 
     pub(crate) fn clear(&mut self) {
@@ -300,7 +300,8 @@ mod tests {
             .set_raw((0..2_000_u32).map(|key| (key.to_be_bytes().into(), Some(vec![1; 300].into()))));
         let bytes_with_raw = fill(&recent_writes);
         assert!(
-            bytes_with_raw < bytes_without_raw && recent_writes.bytes() <= (1 << 20) + (1 << 16),
+            bytes_with_raw < bytes_without_raw
+                && bytes_with_raw + recent_writes.raw_bytes() <= (1 << 20) + (1 << 16),
             "{bytes_with_raw} of {bytes_without_raw}"
         );
         recent_writes.clear();

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc, Mutex, PoisonError, RwLock,
-        atomic::{AtomicU32, AtomicU64, Ordering},
+        atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -15,6 +15,7 @@ use crate::{
     Durability, Engine, EngineError, Install, NamespaceId, NamespaceInfo, ReadError, RegionId, Snapshot,
     apply,
     batch::Batch,
+    cache_only::{record_error, require_disk},
     codec::take_u64,
     engine::META,
     format,
@@ -68,6 +69,8 @@ struct Inner {
     installs: AtomicU64,
     /// The part of the recent-writes cache that is shared with readers.
     version_cache: Arc<VersionCache>,
+    /// The size of the rest of that cache. Metrics must not wait for the writer, which may wait for the disk.
+    raw_cache_bytes: AtomicUsize,
     /// Serializes writers and holds the recent-writes cache.
     writer: Mutex<RecentWrites>,
     gaps: Gaps,
@@ -154,6 +157,7 @@ impl Region {
             format: AtomicU32::new(format::read(&engine, id)?),
             installs: AtomicU64::new(0),
             version_cache: Arc::clone(&recent_writes.strong),
+            raw_cache_bytes: AtomicUsize::new(0),
             writer: Mutex::new(recent_writes),
             gaps: Gaps::default(),
             subscriptions: Arc::default(),
@@ -220,6 +224,7 @@ impl Region {
         let key_for = |id| namespace_key(self.0.id, id);
         let committed = transaction.batch.commit(key_for, applied_row(self.0.id, &applied))?;
         *self.0.table.write().unwrap_or_else(PoisonError::into_inner) = committed.table.clone();
+        self.0.raw_cache_bytes.store(committed.raw_cache_bytes, Ordering::Relaxed);
         self.0.format.store(format, Ordering::Release);
         if self.0.engine.durability == Durability::Synced {
             self.0.flushed.store(applied.index, Ordering::Release);
@@ -334,8 +339,8 @@ impl Region {
 
     /// Returns the memory used by the recent-writes cache.
     pub fn recent_cache_bytes(&self) -> u64 {
-        let recent_writes = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        u64::try_from(recent_writes.bytes()).unwrap_or(u64::MAX)
+        let bytes = self.0.version_cache.bytes() + self.0.raw_cache_bytes.load(Ordering::Relaxed);
+        u64::try_from(bytes).unwrap_or(u64::MAX)
     }
 
     /// A counter that changes with each snapshot installation. Callers must then discard anything cached from
@@ -357,11 +362,20 @@ impl Region {
         &self,
         read: impl FnOnce() -> Result<T, ReadError>,
     ) -> Result<T, ReadError> {
+        require_disk()?;
+        self.guarded_lookup(read)
+    }
+
+    /// Like [`Region::guarded_read`], for a read that uses only `lookup_options`.
+    pub(crate) fn guarded_lookup<T>(
+        &self,
+        read: impl FnOnce() -> Result<T, ReadError>,
+    ) -> Result<T, ReadError> {
         let generation = self.installs();
         if generation % 2 == 1 {
             return Err(ReadError::Installing);
         }
-        let result = read().inspect_err(|error| self.0.engine.report_read(error));
+        let result = read().inspect_err(record_error).inspect_err(|error| self.0.engine.report_read(error));
         if self.installs() == generation { result } else { Err(ReadError::Installing) }
     }
 
@@ -421,6 +435,7 @@ impl Region {
         self.0.format.store(format::read(&self.0.engine, self.0.id)?, Ordering::Release);
         let mut recent_writes = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
         recent_writes.clear();
+        self.0.raw_cache_bytes.store(0, Ordering::Relaxed);
         self.0.gaps.clear();
         drop(recent_writes);
         let old_table = self.table();

@@ -1,6 +1,7 @@
 //! A point-in-time view of a region, read in chunks with a cursor.
 //!
 //! A chunk is a sequence of rows, each `family u8 | key length u32 | key | value length u32 | value`.
+//! `flaredb_client::snapshot_file` also decodes the rows of namespaces and of `cas`.
 
 mod reads;
 mod renewal;
@@ -20,6 +21,8 @@ use crate::{
 };
 
 const HASH_CHUNK_BYTES: usize = 1 << 20;
+/// Each chunk has an iterator of its own, whose automatic readahead would start small again.
+const READAHEAD_BYTES: usize = 256 << 10;
 
 type View<'a> = rocksdb::Snapshot<'a>;
 
@@ -133,6 +136,7 @@ impl Snapshot {
             let mut options = Engine::total_order();
             // A one-off full scan would evict hot blocks.
             options.fill_cache(false);
+            options.set_readahead_size(READAHEAD_BYTES);
             let mut rows = view.raw_iterator_cf_opt(self.engine.family(name)?, options);
             rows.seek(start);
             while let Some((key, value)) = rows.item() {

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use rocksdb::{DBRawIterator, ReadOptions, Snapshot};
 
-use crate::{Engine, EngineError, NamespaceId, engine::CAS, keys};
+use crate::{Engine, EngineError, NamespaceId, cache_only::lookup_options, engine::CAS, keys};
 
 /// One version of a record.
 #[derive(Debug, Clone, Copy)]
@@ -53,7 +53,7 @@ impl<'a> VersionReader<'a> {
 }
 
 fn single_record_options() -> ReadOptions {
-    let mut options = ReadOptions::default();
+    let mut options = lookup_options();
     options.set_prefix_same_as_start(true);
     options
 }

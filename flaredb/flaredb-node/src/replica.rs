@@ -16,6 +16,8 @@ use prost::Message as _;
 use crate::{
     audit::{self, Auditor},
     identity::Claim,
+    prefetch::with_prefetch,
+    reads,
     space::{FreeSpace, SpaceError},
 };
 
@@ -34,6 +36,9 @@ pub trait Commands: std::fmt::Debug + Send + Sync + 'static {
         entries: &[Entry<'_>],
         applied: flaredb_engine::Applied,
     ) -> Result<Vec<Bytes>, EngineError>;
+
+    /// Loads what [`Commands::apply`] will read into the cache. Called only while applying is slow.
+    fn prefetch(&self, _entries: &[Entry<'_>]) {}
 
     /// Whether an encoded command is small and frees space, so that it is admitted on a full disk.
     fn makes_room(&self, _command: &[u8]) -> bool {
@@ -68,7 +73,8 @@ impl<C: Commands> StateMachine for Replica<C> {
         }
         let entries: Vec<Entry<'_>> = commands.iter().map(to_engine).collect();
         let applied = from_host(applied);
-        let mut responses = self.room.retry_while_full(|| self.commands.apply(&entries, applied.clone()))?;
+        let apply = || self.room.retry_while_full(|| self.commands.apply(&entries, applied.clone()));
+        let mut responses = with_prefetch(&entries, || self.commands.prefetch(&entries), apply)?;
         if let (Some(last), Some(response)) = (commands.last(), responses.last_mut())
             && audit::is_audit(&last.command)
         {
@@ -82,7 +88,11 @@ impl<C: Commands> StateMachine for Replica<C> {
         if self.auditor.is_quarantined() {
             return Err(ProposeError::Unavailable);
         }
-        self.room.admit(self.commands.makes_room(command)).map_err(|closed| match closed {
+        if self.room.admit(false).is_ok() {
+            return Ok(());
+        }
+        let frees_space = reads::lookup_now(|| self.commands.makes_room(command));
+        self.room.admit(frees_space).map_err(|closed| match closed {
             SpaceError::NoRoom(_) => ProposeError::NoSpace,
             SpaceError::HandingOver => ProposeError::Unavailable,
         })

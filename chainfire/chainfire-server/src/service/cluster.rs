@@ -14,7 +14,7 @@ use chainfire_store::{
     internal::{Caller, ForgetMember, MemberAttributes, command::Request as Proposal},
     refusal::{self, Code, Refusal},
 };
-use flaredb_node::{PromoteError, config::is_dialable, promote};
+use flaredb_node::{PromoteError, config::is_dialable, promote, reads};
 use flaredb_raft::{ChangeError, MemberStatus};
 use photon_dial::was_not_sent;
 use tokio::time::{Instant, sleep};
@@ -197,7 +197,7 @@ impl Api {
     /// This node's view of the member list.
     pub(super) fn members(&self) -> Result<Vec<Member>, Status> {
         let own = self.attributes();
-        let mut attributes = self.store.members().map_err(status::unreadable)?;
+        let mut attributes = reads::lookup_now(|| self.store.members()).map_err(status::unreadable)?;
         // This node's attributes may not be in the store yet.
         attributes.retain(|member| member.id != own.id);
         attributes.push(own);

@@ -15,6 +15,8 @@ use chainfire_store::{
     internal::{Caller, command::Request as Proposal, outcome::Outcome},
     is_read_only, refusal,
 };
+use flaredb_engine::cache_only;
+use flaredb_node::reads;
 use tokio::time::interval;
 use tonic::{Request, Response, Status};
 
@@ -35,10 +37,11 @@ impl Kv for Api {
         if !request.serializable {
             self.read_index().await?;
         }
-        let mut response = match request.range_end.is_empty() {
-            // A single-key read is faster inline than on the blocking pool.
-            true => self.store.range(&caller, &request).map_err(status::unreadable)?,
-            false => self.read(move |store| store.range(&caller, &request)).await?,
+        // A cached single-key read is faster inline than on the blocking pool.
+        let cached = request.range_end.is_empty().then(|| cache_only(|| self.store.range(&caller, &request)));
+        let mut response = match cached.flatten() {
+            Some(result) => result.map_err(status::unreadable)?,
+            None => self.read(move |store| store.range(&caller, &request)).await?,
         };
         self.complete_header(&mut response.header);
         Ok(Response::new(response))
@@ -130,7 +133,7 @@ impl Api {
         // Ensure that this replica has applied the compaction.
         self.read_index().await?;
         let mut poll = interval(GC_POLL_INTERVAL);
-        while self.store.has_to_free().map_err(status::unreadable)? {
+        while reads::lookup(|| self.store.has_to_free()).await.map_err(status::unreadable)? {
             let tick = self.stop.run_until_cancelled(poll.tick()).await;
             tick.ok_or_else(|| status::refused(refusal::STOPPED))?;
         }

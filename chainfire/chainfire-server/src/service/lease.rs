@@ -15,6 +15,7 @@ use chainfire_store::{
     internal::{Caller, Free, command::Request as Proposal, outcome::Outcome},
     refusal,
 };
+use flaredb_node::reads;
 use futures::{Stream, StreamExt as _, stream};
 use tonic::{Request, Response, Status, Streaming, metadata::AsciiMetadataValue, transport::Channel};
 
@@ -160,7 +161,7 @@ impl Api {
                 return Err(unexpected("a deletion of a revoked lease's keys"));
             };
             self.read_index().await?;
-            if !self.store.has_leftovers(lease).map_err(status::unreadable)? {
+            if !reads::lookup(|| self.store.has_leftovers(lease)).await.map_err(status::unreadable)? {
                 return Ok(freed.revision);
             }
         }
@@ -173,7 +174,7 @@ impl Api {
             return Err(status::refused(refusal::NO_LEADER));
         }
         let mut response = LeaseTimeToLiveResponse { id, ttl: -1, ..LeaseTimeToLiveResponse::default() };
-        let time_to_live = self.lease_expiry.time_to_live(self, id).map_err(status::unreadable)?;
+        let time_to_live = self.lease_expiry.time_to_live(self, id).await.map_err(status::unreadable)?;
         if let Some(time_to_live) = time_to_live.ok_or_else(|| status::refused(refusal::NO_LEADER))? {
             response.ttl = i64::try_from(time_to_live.remaining.as_secs()).unwrap_or(i64::MAX);
             response.granted_ttl = time_to_live.ttl_s;

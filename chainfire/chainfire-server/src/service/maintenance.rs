@@ -131,7 +131,7 @@ impl Maintenance for Api {
         let permit = self.snapshots.enter_owned();
         let permit = permit.map_err(|_busy| status::refused(refusal::TOO_MANY_REQUESTS))?;
         let scratch = self.scratch().map_err(|error| status::storage(&error))?;
-        let view = self.store.region().snapshot().map_err(|error| status::unreadable(error.into()))?;
+        let view = self.read(|store| Ok(store.region().snapshot()?)).await?;
         let header = self.header_now();
         let chunks = snapshot_stream::chunks(view, scratch, permit).map(move |chunk| {
             let snapshot_stream::SnapshotChunk { blob, remaining_bytes } = chunk?;

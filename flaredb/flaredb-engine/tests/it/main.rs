@@ -3,6 +3,7 @@
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
+mod cache_only;
 mod compaction;
 mod deleted_records;
 mod formats;

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use chainfire_store::internal::{Caller, Free, command::Request as Proposal};
+use flaredb_node::reads;
 use photon_runtime::aligned_interval;
 use tonic::Status;
 
@@ -34,7 +35,7 @@ async fn collect_garbage(api: &Api) {
 }
 
 async fn free_all(api: &Api) -> Result<(), Status> {
-    while api.is_leader() && api.store.has_to_free().map_err(status::unreadable)? {
+    while api.is_leader() && reads::lookup_now(|| api.store.has_to_free()).map_err(status::unreadable)? {
         api.propose(Caller::default(), Proposal::Free(Free {})).await?;
     }
     Ok(())

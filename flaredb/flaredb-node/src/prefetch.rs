@@ -1,0 +1,39 @@
+//! Decides when a replica prefetches for `apply`. That decodes every command twice, so it is done only while
+//! batches are slow.
+
+use std::{
+    cell::Cell,
+    time::{Duration, Instant},
+};
+
+use flaredb_engine::Entry;
+
+/// A batch is slow if it takes this long, plus [`NANOS_PER_BYTE`] for each byte of its commands.
+const BATCH_TIME: Duration = Duration::from_millis(5);
+const NANOS_PER_BYTE: u64 = 100;
+/// How many batches are prefetched after a slow one, and after the start.
+const PREFETCHED_BATCHES: u32 = 8;
+
+thread_local! {
+    /// Each region applies its entries on a thread of its own.
+    static BATCHES_LEFT: Cell<u32> = const { Cell::new(PREFETCHED_BATCHES) };
+}
+
+/// Runs `apply`, after `prefetch` if a recent batch was slow.
+pub(crate) fn with_prefetch<T>(
+    entries: &[Entry<'_>],
+    prefetch: impl FnOnce(),
+    apply: impl FnOnce() -> T,
+) -> T {
+    let start = Instant::now();
+    let bytes: usize = entries.iter().filter_map(|entry| entry.command).map(|command| command.len()).sum();
+    if bytes > 0 && BATCHES_LEFT.get() > 0 {
+        BATCHES_LEFT.set(BATCHES_LEFT.get() - 1);
+        prefetch();
+    }
+    let result = apply();
+    if start.elapsed() > BATCH_TIME + Duration::from_nanos(NANOS_PER_BYTE * bytes as u64) {
+        BATCHES_LEFT.set(PREFETCHED_BATCHES);
+    }
+    result
+}
