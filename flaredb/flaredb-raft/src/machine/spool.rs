@@ -26,6 +26,8 @@ use crate::{
 
 /// Maximum accepted chunk size. A state machine may exceed the requested size by one record.
 pub(crate) const CHUNK_BYTES_MAX: usize = 24 << 20;
+/// Set in the length of a chunk that is stored as a Zstandard frame.
+const COMPRESSED: u32 = 1 << 31;
 const SEALED_SUFFIX: &str = ".sealed";
 /// Size of a sealed file's trailer: the length and checksum of the encoded position that precedes it.
 const TRAILER_BYTES: u64 = 8;
@@ -67,9 +69,10 @@ impl SpoolWriter {
         Ok(Self { file, temp_file: TempFile(Some(path)) })
     }
 
-    pub(crate) fn write(&mut self, chunk: &Bytes) -> io::Result<()> {
+    pub(crate) fn write(&mut self, chunk: &Bytes, is_compressed: bool) -> io::Result<()> {
         let length = u32::try_from(chunk.len()).map_err(io::Error::other)?;
-        self.file.write_all(&length.to_le_bytes())?;
+        let flags = if is_compressed { COMPRESSED } else { 0 };
+        self.file.write_all(&(length | flags).to_le_bytes())?;
         self.file.write_all(&crc32fast::hash(chunk).to_le_bytes())?;
         self.file.write_all(chunk)
     }
@@ -191,16 +194,27 @@ fn read_chunk(file: &mut impl Read) -> io::Result<Option<Bytes>> {
     }
     file.read_exact(&mut header[1..])?;
     let [l0, l1, l2, l3, c0, c1, c2, c3] = header;
-    let length = usize::try_from(u32::from_le_bytes([l0, l1, l2, l3])).unwrap_or(usize::MAX);
+    let length_and_flags = u32::from_le_bytes([l0, l1, l2, l3]);
+    let length = usize::try_from(length_and_flags & !COMPRESSED).unwrap_or(usize::MAX);
     if length > CHUNK_BYTES_MAX {
         return Err(invalid("a spooled chunk exceeds the maximum chunk size"));
     }
     let mut chunk = vec![0; length];
     file.read_exact(&mut chunk)?;
     match crc32fast::hash(&chunk) == u32::from_le_bytes([c0, c1, c2, c3]) {
-        true => Ok(Some(Bytes::from(chunk))),
+        true if length_and_flags & COMPRESSED == 0 => Ok(Some(chunk.into())),
+        true => Ok(Some(zstd::bulk::decompress(&chunk, decompressed_bytes(&chunk)?)?.into())),
         false => Err(invalid("a spooled chunk does not match its checksum")),
     }
+}
+
+/// Returns the size that a compressed chunk declares, if it is within the limit.
+pub(crate) fn decompressed_bytes(frame: &[u8]) -> io::Result<usize> {
+    let declared = zstd::zstd_safe::get_frame_content_size(frame).ok().flatten();
+    let bytes = declared.and_then(|bytes| usize::try_from(bytes).ok());
+    bytes
+        .filter(|bytes| *bytes <= CHUNK_BYTES_MAX)
+        .ok_or_else(|| invalid("a compressed chunk has no valid size"))
 }
 
 /// Creates the spool directory and removes any unsealed files left by a crash.
@@ -232,7 +246,7 @@ mod tests {
     fn spool(dir: &Path, commands: &[&str]) -> Spool {
         let mut writer = SpoolWriter::create(dir.join("spool")).unwrap();
         for command in commands {
-            writer.write(&chunk(command)).unwrap();
+            writer.write(&chunk(command), false).unwrap();
         }
         writer.finish().unwrap()
     }

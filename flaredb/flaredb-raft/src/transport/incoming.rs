@@ -2,7 +2,8 @@
 //!
 //! Chunks are written to a spool file. The replica changes only after the last chunk has arrived and openraft
 //! accepts the snapshot. A duplicate chunk is acknowledged but not stored again, so the sender can safely
-//! retry. A new transfer replaces an unfinished one.
+//! retry. A new transfer replaces an unfinished one. A pipelined chunk waits for the chunks before it, and stays
+//! compressed in the spool.
 //!
 //! An installation continues even if the sender stops waiting. Other transfers are rejected meanwhile,
 //! because they would need disk space for another copy. A sender that supports polling (`asks`) gets an
@@ -18,7 +19,7 @@ use std::{
 
 use bytes::Bytes;
 use tokio::{
-    sync::{Mutex, watch},
+    sync::{Mutex, MutexGuard, Notify, watch},
     time::timeout,
 };
 use tonic::Status;
@@ -28,7 +29,7 @@ use crate::{
     group::{Replica, current_metrics},
     machine::{
         SnapshotData,
-        spool::{CHUNK_BYTES_MAX, SpoolWriter},
+        spool::{CHUNK_BYTES_MAX, SpoolWriter, decompressed_bytes},
     },
     proto::v1,
     simulation,
@@ -48,6 +49,7 @@ pub(crate) struct Incoming {
     /// next transfer begins.
     next_spool_number: AtomicU64,
     transfer: Mutex<Option<Transfer>>,
+    chunk_stored: Notify,
 }
 
 #[derive(Debug)]
@@ -71,7 +73,13 @@ fn storage_error(error: io::Error) -> Status {
 
 impl Incoming {
     pub(crate) fn new(dir: PathBuf, region_id: u64) -> Self {
-        Self { dir, region_id, next_spool_number: AtomicU64::new(0), transfer: Mutex::new(None) }
+        Self {
+            dir,
+            region_id,
+            next_spool_number: AtomicU64::new(0),
+            transfer: Mutex::new(None),
+            chunk_stored: Notify::new(),
+        }
     }
 
     /// Handles one snapshot chunk. `replica` must be the owner of `self`.
@@ -89,8 +97,12 @@ impl Incoming {
         let wait_max = replica.network.timing.snapshot_chunk_timeout / 4;
         let wait_max = chunk.asks.then_some(wait_max.min(POLL_WAIT_MAX));
         let (next_sequence, installation) = self.store(replica, vote, chunk).await?;
-        let progress =
-            v1::SnapshotProgress { vote: Some((&vote).into()), next_sequence, ..Default::default() };
+        let progress = v1::SnapshotProgress {
+            vote: Some((&vote).into()),
+            next_sequence,
+            accepts_pipelined: true,
+            ..Default::default()
+        };
         let Some(installation) = installation else { return Ok(progress) };
         match wait_for_outcome(installation, wait_max).await {
             Some(outcome) => {
@@ -107,15 +119,44 @@ impl Incoming {
         vote: Vote,
         chunk: v1::SnapshotChunk,
     ) -> Result<(u64, Option<Installation>), Status> {
-        let mut slot = self.transfer.lock().await;
+        let mut slot = match chunk.pipelined {
+            true => timeout(replica.network.timing.snapshot_chunk_timeout, self.wait_for_turn(&chunk))
+                .await
+                .map_err(|_elapsed| Status::unavailable("an earlier chunk has not arrived"))?,
+            false => self.transfer.lock().await,
+        };
+        if chunk.pipelined && slot.as_ref().is_none_or(|transfer| transfer.id != chunk.transfer_id) {
+            // The sender starts again. A late chunk of an abandoned transfer must not replace its successor.
+            return Ok((0, None));
+        }
         let transfer = self.get_or_start_transfer(&mut slot, &chunk)?;
         if transfer.installation.is_none() && transfer.next_sequence == chunk.sequence {
-            transfer.store(chunk.data).await?;
+            let result = transfer.store(chunk.data, chunk.pipelined).await;
+            self.chunk_stored.notify_waiters();
+            result?;
             if chunk.last {
                 transfer.start_install(replica, vote, chunk.state)?;
             }
         }
         Ok((transfer.next_sequence, transfer.installation.clone()))
+    }
+
+    /// Locks the transfer once it no longer expects a chunk before this one.
+    async fn wait_for_turn(&self, chunk: &v1::SnapshotChunk) -> MutexGuard<'_, Option<Transfer>> {
+        loop {
+            let slot = self.transfer.lock().await;
+            let is_early = slot.as_ref().is_some_and(|transfer| {
+                transfer.id == chunk.transfer_id
+                    && transfer.spool.is_some()
+                    && transfer.next_sequence < chunk.sequence
+            });
+            if !is_early {
+                return slot;
+            }
+            let chunk_stored = self.chunk_stored.notified();
+            drop(slot);
+            chunk_stored.await;
+        }
     }
 
     /// Returns the transfer that a chunk belongs to, starting a new one if necessary.
@@ -155,6 +196,9 @@ fn validate_chunk(chunk: &v1::SnapshotChunk) -> Result<(), Status> {
     if crc32fast::hash(&chunk.data) != chunk.checksum {
         return Err(Status::data_loss("a chunk does not match its checksum"));
     }
+    if chunk.pipelined {
+        decompressed_bytes(&chunk.data).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    }
     Ok(())
 }
 
@@ -163,10 +207,10 @@ impl Transfer {
         self.installation.as_ref().is_some_and(|installation| installation.borrow().is_none())
     }
 
-    async fn store(&mut self, data: Bytes) -> Result<(), Status> {
+    async fn store(&mut self, data: Bytes, is_compressed: bool) -> Result<(), Status> {
         let Some(mut spool) = self.spool.take() else { return Ok(()) };
         // A failed write drops the spool, so the sender must restart from the first chunk.
-        let result = simulation::blocking(move || spool.write(&data).map(|()| spool)).await;
+        let result = simulation::blocking(move || spool.write(&data, is_compressed).map(|()| spool)).await;
         match result.map_err(io::Error::other).flatten() {
             Ok(spool) => self.spool = Some(spool),
             Err(error) => {

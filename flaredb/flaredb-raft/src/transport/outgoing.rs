@@ -1,12 +1,18 @@
 //! Sends one snapshot to one peer, chunk by chunk.
 //!
-//! Only one chunk is in memory at a time. A failed chunk is resent, which resumes the transfer. If the peer
+//! The response to the first chunk tells whether the peer accepts compressed chunks, several at a time. An
+//! older peer gets plain ones, one by one. A failed chunk is resent, which resumes the transfer. If the peer
 //! has lost its partial snapshot, the same view is sent again from the start. Once the peer has all chunks,
 //! it is polled for as long as the installation takes, and no data is resent.
 
 use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::{Fuse, FusedFuture as _},
+    stream::FuturesOrdered,
+};
 use tokio::time::Instant;
 use tonic::{Code, Request, Status};
 
@@ -25,6 +31,20 @@ const ATTEMPTS_MAX: u32 = 20;
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// How many times a transfer restarts after the peer has lost its partial snapshot.
 const RESTARTS_MAX: u32 = 3;
+/// The maximum number of chunks in flight.
+const WINDOW_MAX: usize = 8;
+const COMPRESSION_LEVEL: i32 = 1;
+
+/// The result of sending one chunk.
+enum Delivery {
+    Stored {
+        accepts_pipelined: bool,
+        /// Whether more chunks could share the link without timing out.
+        is_fast: bool,
+    },
+    /// No more chunks are needed. Without a vote, the peer has lost its partial snapshot.
+    Ended(Option<Vote>),
+}
 
 /// Why a snapshot transfer failed.
 #[derive(Debug, thiserror::Error)]
@@ -65,7 +85,7 @@ impl Transfer<'_> {
         };
         let view: Arc<dyn SnapshotReader> = Arc::from(view);
         for _attempt in 0..=RESTARTS_MAX {
-            if let Some(vote) = self.send_view(&view, &state).await? {
+            if let Some(vote) = Box::pin(self.send_view(&view, &state)).await? {
                 return Ok(vote);
             }
         }
@@ -78,25 +98,60 @@ impl Transfer<'_> {
         view: &Arc<dyn SnapshotReader>,
         state: &v1::HostState,
     ) -> Result<Option<Vote>, TransferError> {
-        let mut cursor = Some(Vec::new());
+        let first = read(view, Vec::new(), false).await?;
+        let message = self.chunk_message(0, first.data, first.next.is_none(), state);
+        let pipelined = match self.deliver(message).await? {
+            Delivery::Stored { accepts_pipelined, .. } => accepts_pipelined,
+            Delivery::Ended(vote) => return Ok(vote),
+        };
+        let mut reading = pin!(Fuse::terminated());
+        let mut cursor = first.next;
         let mut sequence = 0;
-        while let Some(chunk_cursor) = cursor {
-            let chunk = read(view, chunk_cursor).await.map_err(TransferError::Read)?;
-            cursor = chunk.next;
-            let message = self.chunk_message(sequence, chunk.data, cursor.is_none(), state);
-            sequence += 1;
-            let progress = self.send_chunk(message).await?;
-            let progress = self.poll_while_installing(progress, sequence).await?;
-            let vote = progress.vote.map_or(self.vote, Vote::from);
-            if vote > self.vote || progress.installed {
-                return Ok(Some(vote));
+        let mut ready: Option<SnapshotChunk> = None;
+        let mut in_flight = FuturesOrdered::new();
+        let mut window = 1;
+        loop {
+            // The last chunk goes alone, so that only its response reports the installation.
+            let fits =
+                |chunk: &mut SnapshotChunk| in_flight.len() < if chunk.next.is_some() { window } else { 1 };
+            if let Some(chunk) = ready.take_if(fits) {
+                sequence += 1;
+                let message = self.chunk_message(sequence, chunk.data, chunk.next.is_none(), state);
+                in_flight.push_back(self.deliver(v1::SnapshotChunk { pipelined, ..message }));
+                cursor = chunk.next;
             }
-            if progress.next_sequence != sequence {
-                return Ok(None);
+            if let Some(cursor) = cursor.take() {
+                reading.set(read(view, cursor, pipelined).fuse());
             }
-            self.guard.record_progress(Instant::now());
+            tokio::select! {
+                biased;
+                Some(delivery) = in_flight.next() => match delivery? {
+                    Delivery::Stored { is_fast: true, .. } if pipelined => window = WINDOW_MAX.min(window + 1),
+                    Delivery::Stored { .. } => window = 1,
+                    Delivery::Ended(vote) => return Ok(vote),
+                },
+                chunk = &mut reading, if !reading.is_terminated() => ready = Some(chunk?),
+                else => return Ok(None),
+            }
         }
-        Ok(None)
+    }
+
+    /// Sends a chunk, and after the last one waits for the installation.
+    async fn deliver(&self, message: v1::SnapshotChunk) -> Result<Delivery, TransferError> {
+        let next_sequence = message.sequence + 1;
+        let sent_at = Instant::now();
+        let progress = self.send_chunk(message).await?;
+        let progress = self.poll_while_installing(progress, next_sequence).await?;
+        let vote = progress.vote.map_or(self.vote, Vote::from);
+        if vote > self.vote || progress.installed {
+            return Ok(Delivery::Ended(Some(vote)));
+        }
+        if progress.next_sequence < next_sequence {
+            return Ok(Delivery::Ended(None));
+        }
+        self.guard.record_progress(Instant::now());
+        let is_fast = sent_at.elapsed() < self.chunk_timeout / 4;
+        Ok(Delivery::Stored { accepts_pipelined: progress.accepts_pipelined, is_fast })
     }
 
     /// Polls the peer for as long as it reports that it is installing the snapshot.
@@ -132,6 +187,7 @@ impl Transfer<'_> {
             last,
             state: (last || sequence == 0).then(|| state.clone()),
             asks: true,
+            pipelined: false,
         }
     }
 
@@ -174,8 +230,18 @@ fn is_transient(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::DataLoss)
 }
 
-async fn read(view: &Arc<dyn SnapshotReader>, cursor: Vec<u8>) -> io::Result<SnapshotChunk> {
+async fn read(
+    view: &Arc<dyn SnapshotReader>,
+    cursor: Vec<u8>,
+    compress: bool,
+) -> Result<SnapshotChunk, TransferError> {
     let view = Arc::clone(view);
-    let read = simulation::blocking(move || view.read(&cursor, SNAPSHOT_CHUNK_BYTES));
-    read.await.map_err(io::Error::other).flatten()
+    let read = simulation::blocking(move || {
+        let mut chunk = view.read(&cursor, SNAPSHOT_CHUNK_BYTES)?;
+        if compress {
+            chunk.data = zstd::bulk::compress(&chunk.data, COMPRESSION_LEVEL)?.into();
+        }
+        io::Result::Ok(chunk)
+    });
+    read.await.map_err(io::Error::other).flatten().map_err(TransferError::Read)
 }

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         OnceLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -28,12 +28,14 @@ use super::{
     *,
 };
 use crate::{
-    ChangeError, Connector, FatalHook, Group, Node, NodeConfig, ProposeError, TransportServer,
+    ChangeError, CommandEntry, Connector, FatalHook, Group, Node, NodeConfig, ProposeError,
+    StateMachine as _, TransportServer,
     codec::HostState,
     entry::Payload,
     journal::Journal,
+    machine::SnapshotData,
     simulation::{Body, Link, LinkError},
-    types::{CommittedLeaderId, MemberNode, Membership, StoredMembership, position},
+    types::{CommittedLeaderId, MemberNode, Membership, Snapshot, SnapshotMeta, StoredMembership, position},
 };
 
 const REGION: u64 = 3;
@@ -143,6 +145,7 @@ fn chunk(transfer_id: u64, sequence: u64, command: &[u8], last: bool) -> Request
         last,
         state: Some(snapshot_state()),
         asks: false,
+        pipelined: false,
     })
 }
 
@@ -178,6 +181,33 @@ async fn snapshot_resumes_and_ignores_duplicate_chunks() {
     assert_eq!(fixture.journal.commands(), ["zero", "one", "two"]);
     assert_eq!(send_chunk(service, chunk(5, 2, b"two", true)).await, (3, true), "the repeated last chunk");
     assert_eq!(fixture.group.status().applied_index, 9);
+    fixture.node.shutdown().await;
+}
+
+fn pipelined(mut request: Request<v1::SnapshotChunk>) -> Request<v1::SnapshotChunk> {
+    let chunk = request.get_mut();
+    chunk.data = zstd::bulk::compress(&chunk.data, 1).unwrap().into();
+    chunk.checksum = crc32fast::hash(&chunk.data);
+    chunk.pipelined = true;
+    request
+}
+
+#[tokio::test]
+async fn pipelined_chunks_are_stored_in_order() {
+    let fixture = Fixture::new().await;
+    let service = &fixture.service;
+    assert_eq!(send_chunk(service, chunk(5, 0, b"zero", false)).await, (1, false));
+    let abandoned = pipelined(chunk(4, 1, b"stale", false));
+    assert_eq!(send_chunk(service, abandoned).await, (0, false));
+    let mut uncompressed = chunk(5, 1, b"one", false);
+    uncompressed.get_mut().pipelined = true;
+    assert_eq!(service.install_snapshot(uncompressed).await.unwrap_err().code(), Code::InvalidArgument);
+
+    let early = send_chunk(service, pipelined(chunk(5, 2, b"two", true)));
+    let late = send_chunk(service, pipelined(chunk(5, 1, b"one", false)));
+
+    assert_eq!(futures::future::join(early, late).await, ((3, true), (2, false)));
+    assert_eq!(fixture.journal.commands(), ["zero", "one", "two"]);
     fixture.node.shutdown().await;
 }
 
@@ -363,6 +393,75 @@ async fn half_removed_leader_hands_over_instead_of_changing_members() {
     wait_for("two voters remain", async || (nodes[1].group.0.voters() == [2, 3]).then_some(())).await;
     for fixture in &nodes {
         fixture.node.shutdown().await;
+    }
+}
+
+/// A link that counts the snapshot data for a follower.
+#[derive(Clone)]
+struct SnapshotLink {
+    follower: Service,
+    /// Whether the follower answers like a release without pipelined chunks.
+    is_older: bool,
+    bytes: Arc<AtomicUsize>,
+}
+
+impl Link for SnapshotLink {
+    fn call(
+        &self,
+        request: http::Request<Body>,
+    ) -> BoxFuture<'static, Result<http::Response<Body>, LinkError>> {
+        let link = self.clone();
+        let codec = tonic_prost::ProstCodec::<v1::SnapshotProgress, v1::SnapshotChunk>::default();
+        async move { Ok(tonic::server::Grpc::new(codec).unary(link, request).await) }.boxed()
+    }
+}
+
+impl tonic::server::UnaryService<v1::SnapshotChunk> for SnapshotLink {
+    type Response = v1::SnapshotProgress;
+    type Future = BoxFuture<'static, Result<Response<v1::SnapshotProgress>, Status>>;
+
+    fn call(&mut self, mut request: Request<v1::SnapshotChunk>) -> Self::Future {
+        let link = self.clone();
+        async move {
+            link.bytes.fetch_add(request.get_ref().data.len(), Ordering::Relaxed);
+            request.get_mut().pipelined &= !link.is_older;
+            let mut response = link.follower.install_snapshot(request).await?;
+            response.get_mut().accepts_pipelined &= !link.is_older;
+            Ok(response)
+        }
+        .boxed()
+    }
+}
+
+#[tokio::test]
+async fn snapshot_is_compressed_unless_the_peer_is_older() {
+    let source = Journal::default();
+    let entries =
+        (1..=8).map(|byte| CommandEntry { index: u64::from(byte), command: vec![byte; 1 << 20].into() });
+    let state = HostState::try_from(snapshot_state()).unwrap();
+    source.apply(entries.collect(), state.to_applied()).unwrap();
+    for (is_older, expected_mib) in [(false, 1), (true, 8)] {
+        let follower = Fixture::new().await;
+        follower.group.0.empty_replica.admit(Some(&route())).unwrap();
+        let bytes = Arc::new(AtomicUsize::new(0));
+        let link = SnapshotLink { follower: follower.service.clone(), is_older, bytes: Arc::clone(&bytes) };
+        let leader =
+            Fixture::with_connector(2, Connector::links(move |_endpoint| Arc::new(link.clone()))).await;
+        let mut network = leader.group.0.network.clone();
+        let mut peer = network.new_snapshot_client(1, &MemberNode::new("follower".to_owned())).await;
+        let meta =
+            SnapshotMeta { last_log_id: state.last_applied, last_membership: state.membership.clone() };
+        let snapshot = Snapshot { meta, snapshot: SnapshotData::View(source.snapshot().unwrap()) };
+        let vote = leader_vote(1).unwrap().into();
+
+        peer.full_snapshot(vote, snapshot, future::pending(), RPCOption::new(Duration::from_secs(60)))
+            .await
+            .unwrap();
+
+        assert!(follower.journal.commands() == source.commands());
+        assert_eq!(bytes.load(Ordering::Relaxed) >> 20, expected_mib);
+        leader.node.shutdown().await;
+        follower.node.shutdown().await;
     }
 }
 
