@@ -1,6 +1,11 @@
 //! Saving a snapshot of one cluster and restoring it into another.
 
-use flaredb_client::{Error, SnapshotChunk, Swap};
+use std::{fs, iter};
+
+use flaredb_client::{
+    Error, SnapshotChunk, Swap,
+    snapshot_file::{SavedNamespace, Writer},
+};
 use flaredb_proto::v1::NamespaceMode;
 use futures::{TryStreamExt as _, stream};
 
@@ -19,6 +24,51 @@ async fn sample_snapshot() -> Vec<SnapshotChunk> {
     let chunks = client.maintenance().save_snapshot().await.unwrap().try_collect().await.unwrap();
     node.stop().await;
     chunks
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn saved_file_is_scanned_like_the_database() {
+    let cloud = Cloud::new();
+    let node = cloud.start_single_node().await;
+    let client = cloud.client([&node]);
+    for name in ["before", "notes", "after"] {
+        create_namespace(&client, name, NamespaceMode::Strong).await;
+        for key in ["a", "b\0", "b\0b", "d"] {
+            client.create(name, key, name).await.unwrap();
+        }
+    }
+    // The versions of each of these records span several chunks.
+    for (key, is_deleted) in [("b", false), ("c", true)] {
+        let mut version = 0;
+        for byte in 0..3 {
+            let swap = client.cas_put("notes", key, vec![byte; 600 << 10], version).await.unwrap();
+            let Swap::Done(written) = swap else { panic!("{key} has a conflict") };
+            version = written;
+        }
+        if is_deleted {
+            client.cas_delete("notes", key, version).await.unwrap();
+        }
+    }
+    let mut writer = Writer::new(Vec::new()).unwrap();
+    let mut chunks = client.maintenance().save_snapshot().await.unwrap();
+    while let Some(chunk) = chunks.try_next().await.unwrap() {
+        writer.append(&chunk).unwrap();
+    }
+    let (bytes, _) = writer.finish().unwrap();
+    let path = cloud.path("snapshot");
+    fs::write(&path, &bytes).unwrap();
+
+    let saved = SavedNamespace::open(&path, "notes").unwrap();
+
+    for (prefix, count) in [("", 5), ("a", 1), ("b", 3), ("b\0", 2), ("c", 0), ("d", 1), ("e", 0)] {
+        let mut pages = saved.scan(prefix.as_bytes());
+        let records: Vec<_> = iter::from_fn(|| pages.next_page().unwrap()).flatten().collect();
+        let expected: Vec<_> = client.scan_prefix("notes", prefix.as_bytes()).try_collect().await.unwrap();
+        assert!(records == expected && records.len() == count, "{prefix:?}");
+    }
+    fs::write(&path, &bytes[..bytes.len() / 2]).unwrap();
+    assert!(SavedNamespace::open(&path, "notes").is_err());
+    node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,19 +5,22 @@
 use std::{
     collections::VecDeque,
     fs::File,
-    io::{BufRead as _, BufReader, BufWriter, Read as _, Write as _},
+    io::{BufRead as _, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write as _},
     mem,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use flaredb_proto::limits::BATCH_BYTES_MAX as FIELD_BYTES_MAX;
-use metadata_store::{Commit, MetadataStore, Namespace, Write, maintenance::RestoreTarget};
+use metadata_store::{Commit, MetadataStore, Namespace, Record, Version, Write, maintenance::RestoreTarget};
 
 /// The limits of a commit, unless one record is larger. ChainFire accepts 128 operations and 1.5 MiB.
 const WRITES_MAX: usize = 100;
 const COMMIT_BYTES_MAX: usize = 1 << 20;
+
+/// The size at which a page of an [`Index`] ends.
+const PAGE_BYTES: usize = 256 << 10;
 
 pub(crate) fn file_name(service: Namespace) -> String {
     format!("{}.records", service.name)
@@ -82,11 +85,64 @@ pub(crate) async fn apply(file: &Path, target: &dyn RestoreTarget) -> Result<()>
     Ok(())
 }
 
+/// Finds a dump's records by prefix.
+pub(crate) struct Index {
+    file: PathBuf,
+    pages: Vec<PageStart>,
+}
+
+pub(crate) struct PageStart {
+    first_key: String,
+    offset: u64,
+}
+
+impl Index {
+    /// Reads the whole dump.
+    pub(crate) fn build(file: &Path) -> Result<Self> {
+        let mut reader = Reader::open(file)?;
+        let mut pages = Vec::new();
+        let mut offset = 0;
+        while let Some(first) = reader.read_page()?.into_iter().next() {
+            pages.push(PageStart { first_key: first.key, offset });
+            offset = reader.0.stream_position()?;
+        }
+        Ok(Self { file: file.to_owned(), pages })
+    }
+
+    /// The pages that can hold keys with the prefix.
+    pub(crate) fn pages(&self, prefix: &str) -> &[PageStart] {
+        let before = self.pages.partition_point(|page| page.first_key.as_str() < prefix);
+        let inside = self.pages[before..].partition_point(|page| page.first_key.starts_with(prefix));
+        &self.pages[before.saturating_sub(1)..before + inside]
+    }
+
+    /// Reads a page's records with the prefix. A dump has no versions.
+    pub(crate) fn read(&self, page: &PageStart, prefix: &str) -> Result<Vec<Record>> {
+        let mut reader = Reader::open(&self.file)?;
+        reader.0.seek(SeekFrom::Start(page.offset))?;
+        let mut records = reader.read_page()?;
+        records.retain(|record| record.key.starts_with(prefix));
+        Ok(records)
+    }
+}
+
 struct Reader(BufReader<File>);
 
 impl Reader {
     fn open(file: &Path) -> Result<Self> {
         Ok(Self(BufReader::new(File::open(file)?)))
+    }
+
+    fn read_page(&mut self) -> Result<Vec<Record>> {
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        while bytes < PAGE_BYTES
+            && let Some((key, value)) = self.read_record()?
+        {
+            bytes += key.len() + value.len();
+            records.push(Record { key, value, version: Version::ABSENT });
+        }
+        Ok(records)
     }
 
     fn read_record(&mut self) -> Result<Option<(String, Bytes)>> {
@@ -137,7 +193,7 @@ impl Batch {
 mod tests {
     use std::{collections::BTreeMap, fs, sync::Mutex};
 
-    use metadata_store::{Record, StoreError, Version};
+    use metadata_store::StoreError;
 
     use super::*;
 
@@ -171,6 +227,24 @@ mod tests {
         async fn release(&self) -> Result<(), StoreError> {
             Ok(())
         }
+    }
+
+    #[test]
+    fn index_finds_prefixes_across_pages() {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        let keys: Vec<_> = (0..30).map(|number| format!("{number:02}")).collect();
+        for key in &keys {
+            write!(file, "\0\0\0\x02{key}\0\x01\0\0{}", "v".repeat(1 << 16)).unwrap();
+        }
+
+        let index = Index::build(file.path()).unwrap();
+
+        for prefix in ["", "!", "0", "1", "12", "13", "2", "3"] {
+            let records = index.pages(prefix).iter().flat_map(|page| index.read(page, prefix).unwrap());
+            let expected = keys.iter().filter(|key| key.starts_with(prefix)).cloned();
+            assert!(records.map(|record| record.key).eq(expected), "{prefix}");
+        }
+        assert_eq!(index.pages("13").len(), 1);
     }
 
     #[tokio::test]

@@ -4,21 +4,25 @@
 //! hold keeps the data of versions that are deleted meanwhile.
 
 pub(crate) mod client;
+mod pages;
 pub(crate) mod records;
 pub(crate) mod tree;
 
-use std::{fs, sync::Arc};
+use std::fs;
 
 use anyhow::Result;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use flaredb_client::snapshot_file::SavedNamespace;
 use metadata_store::MetadataStore;
 use photon_projects::SYSTEM_PROJECT;
 use photon_up::admin::{Admin, Workspace};
 use ring::digest::{Context as Digest, SHA256};
+use tokio::task::spawn_blocking;
 
 pub(crate) use self::tree::describe;
 use self::{
     client::Client,
+    pages::RecordSource,
     records::{Bucket, Head, PREFIX},
     tree::{Sorter, shard_width},
 };
@@ -27,7 +31,7 @@ use super::{
     dump, pace,
     repository::{Writer, escape},
     scope::{Gap, Scope},
-    stores::{Store, StoreMap, Stores, connect_chainfire, namespace_of},
+    stores::{Store, Stores, connect_chainfire, namespace_of},
 };
 
 /// The name of the sorter's temporary files in the workspace.
@@ -78,8 +82,8 @@ pub(crate) async fn save(
 ) -> Result<Vec<Gap>> {
     let client = Client::new(&stores.admin.context()?)?;
     remove_scratch(workspace)?;
-    let (database, store) = Box::pin(open_snapshot(workspace, stores, archive)).await?;
-    let mut buckets = records::buckets(&*store).await?;
+    let saved = Box::pin(SavedRecords::open(workspace, stores, archive)).await?;
+    let mut buckets = records::buckets(saved.source()).await?;
     buckets.retain(|bucket| match bucket.project == SYSTEM_PROJECT {
         true => scope.includes_images(),
         false => scope.includes_bucket(&bucket.name),
@@ -97,7 +101,7 @@ pub(crate) async fn save(
             }
             Ok(())
         };
-        bucket.scan(&*store, collect).await?;
+        bucket.scan(saved.source(), collect).await?;
         let width = sorter.width_after(shard_width(writer.parent(), bucket).await?);
         let mut files = sorter.sorted(width).peekable();
         let mut failures = Failures::default();
@@ -116,35 +120,47 @@ pub(crate) async fn save(
         }
         gaps.extend(failures.into_gaps(bucket));
     }
-    drop(store);
-    drop(database);
+    drop(saved);
     remove_scratch(workspace)?;
     Ok(gaps)
 }
 
-/// Loads the backup's records into a temporary database, which runs until the handle is dropped.
-async fn open_snapshot(
-    workspace: &Workspace,
-    stores: &Stores<'_>,
-    archive: &Archive,
-) -> Result<(Admin, Arc<dyn MetadataStore>)> {
-    let _wait = pace::BoundedWait::begin();
-    let service = namespace_of(PREFIX)?;
-    let origin = stores.store_for(service);
-    if *origin == Store::Chainfire {
-        let database = workspace.scratch_chainfire(&archive.chainfire)?;
-        let store = connect_chainfire(&database, service).await?.store();
-        return Ok((database, Arc::new(store)));
+/// LightningSTOR's records in the backup.
+enum SavedRecords {
+    Snapshot(SavedNamespace),
+    Dump(dump::Index),
+    /// An etcd snapshot is ordered by revision, so a temporary ChainFire serves it until this is dropped.
+    Chainfire {
+        store: Box<dyn MetadataStore>,
+        _database: Box<Admin>,
+    },
+}
+
+impl SavedRecords {
+    async fn open(workspace: &Workspace, stores: &Stores<'_>, archive: &Archive) -> Result<Self> {
+        let _wait = pace::BoundedWait::begin();
+        let service = namespace_of(PREFIX)?;
+        let origin = stores.store_for(service);
+        if *origin == Store::Chainfire {
+            let database = workspace.scratch_chainfire(&archive.chainfire)?;
+            let store = connect_chainfire(&database, service).await?.store();
+            return Ok(Self::Chainfire { store: Box::new(store), _database: Box::new(database) });
+        }
+        if origin.needs_dump() {
+            let file = archive.dump(service);
+            return Ok(Self::Dump(spawn_blocking(move || dump::Index::build(&file)).await??));
+        }
+        let file = archive.flaredb.clone();
+        Ok(Self::Snapshot(spawn_blocking(move || SavedNamespace::open(&file, service.name)).await??))
     }
-    let database = workspace.scratch()?;
-    if !origin.needs_dump() {
-        database.snapshot("flaredb", "restore", &archive.flaredb)?;
+
+    fn source(&self) -> RecordSource<'_> {
+        match self {
+            Self::Snapshot(namespace) => RecordSource::Snapshot(namespace),
+            Self::Dump(index) => RecordSource::Dump(index),
+            Self::Chainfire { store, .. } => RecordSource::Store(&**store),
+        }
     }
-    let store = Stores::new(&database, StoreMap::new())?.open(PREFIX).await?;
-    if origin.needs_dump() {
-        dump::load(&archive.dump(service), &*store).await?;
-    }
-    Ok((database, store))
 }
 
 /// A scratch database must start empty, and one workspace can serve several backups.

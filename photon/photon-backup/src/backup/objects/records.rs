@@ -1,13 +1,16 @@
-//! Reads LightningSTOR's buckets and object versions from a metadata store.
+//! Reads LightningSTOR's buckets and object versions from a metadata store or a backup of it.
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use lightningstor_proto::v1::{DataBlock, SavedVersion};
 pub(crate) use lightningstor_records::{head::Head, keys::PREFIX};
 use lightningstor_records::{keys, records::BucketRecord};
-use metadata_store::{MetadataStore, Record, Scan, Version};
+use metadata_store::{MetadataStore, Record, Version};
 use prost::Message;
 use uuid::Uuid;
+
+pub(crate) use super::pages::Pages;
+use super::pages::RecordSource;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Bucket {
@@ -67,34 +70,13 @@ impl Item {
     }
 }
 
-/// The pages of a scan. Each is read at the latest revision, so a slow reader does not expire.
-pub(crate) struct Pages<'a> {
-    store: &'a dyn MetadataStore,
-    scan: Option<Scan>,
-}
-
-impl<'a> Pages<'a> {
-    pub(crate) fn new(store: &'a dyn MetadataStore, prefix: &str) -> Self {
-        Self { store, scan: Some(Scan::under(prefix)) }
-    }
-
-    /// Returns the next records, with the prefix removed from their keys.
-    pub(crate) async fn next(&mut self) -> Result<Option<Vec<Record>>> {
-        let Some(scan) = self.scan.take() else { return Ok(None) };
-        let mut page = self.store.page(&scan, None).await?;
-        page.records.iter_mut().for_each(|record| record.key.replace_range(..scan.prefix.len(), ""));
-        self.scan = page.next.map(|token| Scan { from: Bytes::copy_from_slice(token.start()), ..scan });
-        Ok(Some(page.records))
-    }
-}
-
 pub(crate) async fn get(store: &dyn MetadataStore, key: &str) -> Result<Option<Bytes>> {
     Ok(store.get(key, Version::ABSENT).await?.map(|record| record.value))
 }
 
-pub(crate) async fn buckets(store: &dyn MetadataStore) -> Result<Vec<Bucket>> {
+pub(crate) async fn buckets(source: impl Into<RecordSource<'_>>) -> Result<Vec<Bucket>> {
     let mut buckets = Vec::new();
-    let mut pages = Pages::new(store, keys::BUCKETS);
+    let mut pages = Pages::new(source, keys::BUCKETS);
     while let Some(page) = pages.next().await? {
         for record in page {
             let BucketRecord { id, project, .. } = record.decode()?;
@@ -128,16 +110,17 @@ impl Bucket {
     /// Passes all items to `visit`, a page at a time.
     pub(crate) async fn scan(
         &self,
-        store: &dyn MetadataStore,
+        source: impl Into<RecordSource<'_>>,
         mut visit: impl AsyncFnMut(Vec<Item>) -> Result<()>,
     ) -> Result<()> {
+        let source = source.into();
         for is_current in [true, false] {
-            let mut pages = Pages::new(store, &self.prefix(is_current));
+            let mut pages = Pages::new(source, &self.prefix(is_current));
             while let Some(page) = pages.next().await? {
                 visit(page.into_iter().map(|record| Self::item(record, is_current)).collect()).await?;
             }
         }
-        let mut uploads = Pages::new(store, &keys::uploads(self.id));
+        let mut uploads = Pages::new(source, &keys::uploads(self.id));
         while let Some(page) = uploads.next().await? {
             for upload in page {
                 let key = keys::key_of_version(&upload.key);
@@ -148,7 +131,7 @@ impl Bucket {
                     is_current: false,
                     record: part.value,
                 };
-                let mut parts = Pages::new(store, &keys::parts(id));
+                let mut parts = Pages::new(source, &keys::parts(id));
                 while let Some(page) = parts.next().await? {
                     visit(page.into_iter().map(item).collect()).await?;
                 }

@@ -4,10 +4,14 @@
 //! `verify` reads up to the end mark, so a truncated, modified or unfinished file is detected before any
 //! record is restored. The file is streamed and never held in memory as a whole.
 
+mod records;
+
 use std::io::{self, Read, Write};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use flaredb_proto::v1::SnapshotChunk;
+
+pub use self::records::{RecordPages, SavedNamespace};
 
 const MAGIC: &[u8; 16] = b"flaredb-snap\0\0\0\x01";
 /// Sequence (8), length (4), CRC-32 (4), last (1).
@@ -17,7 +21,8 @@ const CHUNK_BYTES_MAX: usize = 4 << 20;
 
 /// An error reading or writing a snapshot file.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ArchiveError {
+#[non_exhaustive]
+pub enum ArchiveError {
     /// The file is not a snapshot, or has an unknown version.
     #[error("this is not a FlareDB snapshot of a known version")]
     UnknownFormat,
@@ -30,6 +35,7 @@ pub(crate) enum ArchiveError {
     /// A chunk is corrupt.
     #[error("chunk {sequence} of the snapshot is damaged: {what}")]
     Damaged {
+        /// The number of the chunk.
         sequence: u64,
         /// The check that failed.
         what: &'static str,
@@ -41,7 +47,7 @@ pub(crate) enum ArchiveError {
 
 /// Writes a snapshot, chunk by chunk.
 #[derive(Debug)]
-pub(crate) struct Writer<W> {
+pub struct Writer<W> {
     out: W,
     totals: Totals,
     seen_last_chunk: bool,
@@ -49,7 +55,7 @@ pub(crate) struct Writer<W> {
 
 /// Reads a snapshot, chunk by chunk.
 #[derive(Debug)]
-pub(crate) struct Reader<R> {
+pub struct Reader<R> {
     input: R,
     next_sequence: u64,
     seen_last_chunk: bool,
@@ -57,10 +63,12 @@ pub(crate) struct Reader<R> {
 
 /// The size of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Totals {
-    pub(crate) chunks: u64,
+#[non_exhaustive]
+pub struct Totals {
+    /// The number of chunks.
+    pub chunks: u64,
     /// Payload bytes, excluding headers.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
 }
 
 impl Totals {
@@ -70,19 +78,20 @@ impl Totals {
     }
 }
 
-pub(crate) fn payload_bytes(chunk: &SnapshotChunk) -> u64 {
+/// The size of a chunk without its header.
+pub fn payload_bytes(chunk: &SnapshotChunk) -> u64 {
     u64::try_from(chunk.data.len()).unwrap_or(u64::MAX)
 }
 
 impl<W: Write> Writer<W> {
     /// Writes the file header.
-    pub(crate) fn new(mut out: W) -> Result<Self, ArchiveError> {
+    pub fn new(mut out: W) -> Result<Self, ArchiveError> {
         out.write_all(MAGIC)?;
         Ok(Self { out, totals: Totals::default(), seen_last_chunk: false })
     }
 
     /// Validates a chunk from the server and appends it unchanged.
-    pub(crate) fn append(&mut self, chunk: &SnapshotChunk) -> Result<(), ArchiveError> {
+    pub fn append(&mut self, chunk: &SnapshotChunk) -> Result<(), ArchiveError> {
         validate_chunk(chunk, self.totals.chunks)?;
         let mut header = BytesMut::with_capacity(CHUNK_HEADER_BYTES);
         header.put_u64(chunk.sequence);
@@ -97,7 +106,7 @@ impl<W: Write> Writer<W> {
     }
 
     /// Flushes and returns the underlying writer. Fails if the last chunk has not been appended.
-    pub(crate) fn finish(mut self) -> Result<(W, Totals), ArchiveError> {
+    pub fn finish(mut self) -> Result<(W, Totals), ArchiveError> {
         if !self.seen_last_chunk {
             return Err(ArchiveError::Truncated { chunks: self.totals.chunks });
         }
@@ -108,7 +117,7 @@ impl<W: Write> Writer<W> {
 
 impl<R: Read> Reader<R> {
     /// Reads and validates the file header.
-    pub(crate) fn new(mut input: R) -> Result<Self, ArchiveError> {
+    pub fn new(mut input: R) -> Result<Self, ArchiveError> {
         let mut magic = [0; MAGIC.len()];
         match input.read_exact(&mut magic) {
             Ok(()) if &magic == MAGIC => Ok(Self { input, next_sequence: 0, seen_last_chunk: false }),
@@ -118,7 +127,7 @@ impl<R: Read> Reader<R> {
     }
 
     /// Returns the next validated chunk, or `None` after the last one.
-    pub(crate) fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, ArchiveError> {
+    pub fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, ArchiveError> {
         if self.seen_last_chunk {
             return self.expect_eof();
         }
@@ -130,7 +139,7 @@ impl<R: Read> Reader<R> {
     }
 
     /// Validates all remaining chunks and returns their totals.
-    pub(crate) fn verify(mut self) -> Result<Totals, ArchiveError> {
+    pub fn verify(mut self) -> Result<Totals, ArchiveError> {
         let mut totals = Totals::default();
         while let Some(chunk) = self.next_chunk()? {
             totals.add(&chunk);
