@@ -37,6 +37,16 @@ pub(crate) enum Bench {
     /// Compare FlareDB with the etcd in PATH: durable puts, linearizable gets, compare-and-swap. Also
     /// measures what unrelated watches add to a put.
     Flaredb(Options),
+    /// Compare FlareDB's gets and puts among many object-sized records with those among 100,000. Takes many
+    /// minutes, and several GiB of disk space per node.
+    #[command(mut_arg("clients", |clients| clients.default_value("256")))]
+    FlaredbSize {
+        #[command(flatten)]
+        options: Options,
+        /// Number of records in the large database.
+        #[arg(long, default_value_t = 20_000_000, value_parser = clap::value_parser!(u64).range(100_000..))]
+        records: u64,
+    },
     /// Compare ChainFire with etcd: puts, linearizable gets, transactions and watch fan-out.
     Chainfire(Options),
     /// Compare FlashDNS with an echo responder, NSD, Knot and BIND on a zone of 100,000 records.
@@ -123,7 +133,7 @@ pub(crate) struct Options {
     /// Numbers of clients of the database or of object storage, at most 4,096 each.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 64, 256], value_parser = clap::value_parser!(u32).range(1..=4096))]
     clients: Vec<u32>,
-    /// The nodes that etcd clients connect to when there are several clients.
+    /// The nodes that etcd clients and generated FlareDB clients connect to when there are several clients.
     #[arg(long, value_enum, default_value_t = EndpointSelection::All)]
     endpoints: EndpointSelection,
 }
@@ -135,6 +145,9 @@ pub(crate) async fn run(bench: Bench) -> Result<()> {
     }
     let (rows, json) = match bench {
         Bench::Flaredb(options) => (flaredb::measure(&options).await?, options.json),
+        Bench::FlaredbSize { options, records } => {
+            (flaredb::size::measure(&options, records).await?, options.json)
+        }
         Bench::Chainfire(options) => (chainfire::measure(&options).await?, options.json),
         Bench::Dns(options) => (dns::measure(&options).await?, options.json),
         Bench::Lightningstor(options) => (s3::measure(&options).await?, options.json),

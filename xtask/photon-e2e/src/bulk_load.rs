@@ -1,5 +1,7 @@
 //! Bulk loading by several clients.
 
+pub(crate) mod objects;
+
 use std::{
     ops::Range,
     sync::{
@@ -36,6 +38,10 @@ pub(crate) fn key(number: u64) -> String {
 impl BulkLoad {
     /// Writes all records with concurrent writers.
     pub(crate) async fn write(&self, client: &RdbClient) -> Result<()> {
+        self.write_with(client, |number, value_bytes| put(key(number), value(number, value_bytes))).await
+    }
+
+    async fn write_with(&self, client: &RdbClient, record: fn(u64, usize) -> Write) -> Result<()> {
         let next = Arc::new(AtomicU64::new(self.numbers.start));
         let mut writers = JoinSet::new();
         for _ in 0..WRITERS {
@@ -48,7 +54,7 @@ impl BulkLoad {
                     if first >= load.numbers.end {
                         return anyhow::Ok(());
                     }
-                    load.write_batch(&client, first).await?;
+                    load.write_batch(&client, first, record).await?;
                 }
             });
         }
@@ -58,8 +64,13 @@ impl BulkLoad {
         Ok(())
     }
 
-    async fn write_batch(&self, client: &RdbClient, first: u64) -> Result<()> {
-        let put = |number| put(key(number), value(number, self.value_bytes));
+    async fn write_batch(
+        &self,
+        client: &RdbClient,
+        first: u64,
+        record: fn(u64, usize) -> Write,
+    ) -> Result<()> {
+        let put = |number| record(number, self.value_bytes);
         let writes = (first..(first + self.batch).min(self.numbers.end)).map(put).collect();
         commit(client, self.namespace, writes).await.map(drop)
     }

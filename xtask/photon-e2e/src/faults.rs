@@ -267,6 +267,8 @@ pub(crate) enum FaultTest {
         /// The number of 4 KiB records in the cluster.
         records: u64,
     },
+    /// Slow reads and a replacement in a FlareDB cluster with this many object-sized records.
+    LargeDatabase { records: u64 },
 }
 
 /// Runs `test` on a thread with its own namespaces, for callers in the host's namespaces.
@@ -288,6 +290,10 @@ impl FaultTest {
             }
             Self::Replacement { records } => {
                 flaredb::replace::run(dir, *records, &mut print).await?;
+                *passed = true;
+            }
+            Self::LargeDatabase { records } => {
+                flaredb::large::run(dir, *records, seed, &mut print).await?;
                 *passed = true;
             }
             Self::LeaderKills(kills) => {

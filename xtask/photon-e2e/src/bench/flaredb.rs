@@ -7,8 +7,13 @@
 //! while etcd clients are spread over all nodes, as etcd's own client does. Every get reads an existing
 //! record.
 //!
+//! The rows with generated clients call FlareDB exactly as etcd is called, over the same kind of connections.
+//!
 //! One row has no peer: it compares FlareDB's puts beside many unrelated watches with its puts beside none.
 
+mod generated;
+mod limits;
+pub(super) mod size;
 mod sync_latency;
 
 use std::path::{Path, PathBuf};
@@ -21,7 +26,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::task::{JoinSet, block_in_place};
 
 use super::{
-    Measurement, Options, Row,
+    EndpointSelection, Measurement, Options, Row,
     etcd::{self, EtcdConnector},
     load::{self, Client},
     start,
@@ -46,6 +51,13 @@ const OPERATIONS: [(Operation, &str); 5] = [
     (Operation::Batch, "batch of 32 puts"),
 ];
 
+const GENERATED_OPERATIONS: [(Operation, &str); 4] = [
+    (Operation::Put, "put, generated clients"),
+    (Operation::Get, "get, generated clients"),
+    (Operation::Swap, "compare and swap, generated clients"),
+    (Operation::Batch, "batch of 32 puts, generated clients"),
+];
+
 const UNRELATED_WATCHES: usize = 1_000;
 const PUT_BESIDE_WATCHES: &str = "put beside 1,000 unrelated watches";
 
@@ -65,22 +77,40 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     if start::NAME.contains(&options.filter) {
         rows.push(start::measure(dir.path(), options.rounds).await?);
     }
-    let selected = OPERATIONS.iter().filter(|(_, name)| name.contains(&options.filter));
-    let selected: Vec<_> =
-        selected.flat_map(|row| options.clients.iter().map(move |clients| (row, *clients))).collect();
+    let selected = select(&OPERATIONS, options);
+    let selected_generated = select(&GENERATED_OPERATIONS, options);
     let measures_watches = PUT_BESIDE_WATCHES.contains(&options.filter);
-    if selected.is_empty() && !measures_watches {
+    if selected.is_empty() && selected_generated.is_empty() && !measures_watches {
         return Ok(rows);
     }
-    block_in_place(|| sync_latency::measure(dir.path(), options.nodes))?;
+    block_in_place(|| limits::measure_latency_limits(dir.path(), options))?;
     let comparison = Comparison::start(dir.path(), options).await?;
-    for ((operation, name), clients) in selected {
-        rows.push(comparison.measure_row(*operation, name, clients, options.rounds).await?);
+    for (operation, name, clients) in selected {
+        rows.push(comparison.measure_row(operation, name, clients, options.rounds).await?);
+    }
+    for &(operation, name, clients) in &selected_generated {
+        rows.push(comparison.measure_generated_row(operation, name, clients, options).await?);
+    }
+    for clients in options.clients.iter().filter(|_| !selected_generated.is_empty()) {
+        let connector = comparison.flaredb_connector(options.endpoints).await?;
+        limits::measure_call_limit(&connector, *clients, options.seconds).await?;
     }
     for clients in options.clients.iter().filter(|_| measures_watches) {
         rows.push(comparison.measure_watches_row(*clients, options.rounds).await?);
     }
     Ok(rows)
+}
+
+/// Returns each operation that matches the filter, with each number of clients.
+fn select(
+    operations: &[(Operation, &'static str)],
+    options: &Options,
+) -> Vec<(Operation, &'static str, u32)> {
+    let mut selected = Vec::new();
+    for &(operation, name) in operations.iter().filter(|(_, name)| name.contains(&options.filter)) {
+        selected.extend(options.clients.iter().map(|clients| (operation, name, *clients)));
+    }
+    selected
 }
 
 impl Comparison {
@@ -107,6 +137,34 @@ impl Comparison {
             our_samples.push(self.run_flaredb_round(round).await?);
         }
         Ok(Row::from_rounds(name, &etcd::peer_name()?, clients, &our_samples, &peer_samples))
+    }
+
+    async fn measure_generated_row(
+        &self,
+        operation: Operation,
+        name: &str,
+        clients: u32,
+        options: &Options,
+    ) -> Result<Row> {
+        let pids = pids(self.flaredb.processes());
+        let mut our_samples = Vec::new();
+        let mut peer_samples = Vec::new();
+        // A round's number names its private keys, which must differ from those of the other rows.
+        for number in options.rounds..2 * options.rounds {
+            tracing::info!(op = name, clients, round = number, "measuring");
+            let round = Round { operation, clients, number };
+            peer_samples.push(self.run_etcd_round(round).await?);
+            let stubs = generated::clients(&self.flaredb_connector(options.endpoints).await?, round).await?;
+            our_samples.push(load::run(stubs, self.seconds, || usage(&self.data_dir, &pids)).await?);
+        }
+        Ok(Row::from_rounds(name, &etcd::peer_name()?, clients, &our_samples, &peer_samples))
+    }
+
+    /// Connects to FlareDB's nodes by the same rules as to etcd's.
+    async fn flaredb_connector(&self, endpoints: EndpointSelection) -> Result<EtcdConnector> {
+        let urls = self.flaredb.database_urls();
+        let leader = urls[self.flaredb.leader().await?].clone();
+        Ok(EtcdConnector { urls, leader, credentials: self.flaredb.operator()?, endpoints })
     }
 
     async fn measure_watches_row(&self, clients: u32, rounds: u32) -> Result<Row> {

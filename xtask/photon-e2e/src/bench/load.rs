@@ -8,16 +8,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use hdrhistogram::Histogram;
 use tokio::task::JoinSet;
 
 use super::{Measurement, Usage};
+use crate::process;
 
 /// How long clients run before measurement starts.
 pub(super) const WARM_UP: Duration = Duration::from_secs(1);
 /// The size of the key space.
 pub(crate) const KEYS: u64 = 100_000;
+/// The share of a core below which the servers count as idle.
+const IDLE_SHARE: f64 = 0.1;
+const SETTLE_SECONDS_MAX: u32 = 300;
 const MIB: f64 = 1_048_576.0;
 const WARMING: u8 = 0;
 const MEASURING: u8 = 1;
@@ -56,6 +60,19 @@ pub(crate) async fn run<C: Client>(
     }
     ensure!(!latencies.is_empty(), "no operation finished in {elapsed_s:.1} s");
     Ok(summarize(&latencies, elapsed_s, before, after))
+}
+
+/// Waits for the compactions that filling has caused, so that their cost is not charged to the next requests.
+pub(super) async fn settle(pids: &[u32]) -> Result<()> {
+    let cpu_s = || process::cpu_s(pids.iter().copied());
+    for _ in 0..SETTLE_SECONDS_MAX {
+        let before_s = cpu_s()?;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        if cpu_s()? - before_s < IDLE_SHARE {
+            return Ok(());
+        }
+    }
+    bail!("the servers are still busy {SETTLE_SECONDS_MAX} s after they were filled")
 }
 
 /// Computes a round's figures from its latencies and the change in resource usage.

@@ -2,6 +2,7 @@
 
 mod eventual_cut;
 mod foreign_nodes;
+pub(super) mod large;
 mod load;
 mod membership;
 pub(super) mod replace;

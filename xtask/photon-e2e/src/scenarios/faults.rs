@@ -100,6 +100,15 @@ pub(super) async fn dead_node_with_2_gib_is_replaced_under_load(run: Run) -> Res
     replace_dead_node(run, 512 << 10).await
 }
 
+/// `PHOTON_RECORDS` sets another size.
+pub(super) async fn twenty_million_records_survive_slow_reads_and_a_replacement(run: Run) -> Result<()> {
+    let records = std::env::var("PHOTON_RECORDS").map_or(Ok(20_000_000), |text| text.parse())?;
+    ensure!(records >= 10_000, "PHOTON_RECORDS is {records}; the scenario needs at least 10000");
+    let report = run_isolated(FaultTest::LargeDatabase { records }, run.seed, run.dir).outcome().await?;
+    report.lines.iter().for_each(|line| print_note(line));
+    Ok(())
+}
+
 /// Replaces a dead node. The new one must catch up from a snapshot and the log under client load, and no node
 /// may exceed its memory limit.
 async fn replace_dead_node(run: Run, records: u64) -> Result<()> {

@@ -17,15 +17,16 @@ const SYNCS: usize = 256;
 /// About the size of a put's log entry.
 const RECORD_BYTES: usize = 512;
 
-/// Notes the median latency of one writer, and of as many as there are nodes on this disk. Blocks.
-pub(super) fn measure(dir: &Path, nodes: usize) -> Result<()> {
+/// Notes the median latency of one writer, and of as many as there are nodes on this disk. Returns the
+/// former. Blocks.
+pub(super) fn measure(dir: &Path, nodes: usize) -> Result<Duration> {
     let alone = median_latency(dir, 1)?;
     note_figure(Figure::new("write and fdatasync", alone.as_secs_f64() * 1e6, "µs"));
     if nodes > 1 {
         let name = format!("write and fdatasync, {nodes} at once");
         note_figure(Figure::new(name, median_latency(dir, nodes)?.as_secs_f64() * 1e6, "µs"));
     }
-    Ok(())
+    Ok(alone)
 }
 
 fn median_latency(dir: &Path, writers: usize) -> Result<Duration> {

@@ -1,13 +1,8 @@
 //! The cost of small requests with a million objects, relative to their cost with 100,000.
 
-use std::{
-    path::Path,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{path::Path, sync::Arc, time::Instant};
 
-use anyhow::{Result, bail};
-use tokio::time::sleep;
+use anyhow::Result;
 
 use super::{
     OPERATIONS, Store,
@@ -17,6 +12,7 @@ use super::{
 use crate::{
     bench::{
         Options, Row,
+        load::settle,
         results::{Figure, Measurement, note_figure},
     },
     process,
@@ -26,9 +22,6 @@ use crate::{
 /// default.
 pub(super) const NAME: &str = "million";
 const BYTES: usize = 4 << 10;
-/// The share of a core below which the servers count as idle.
-const IDLE_SHARE: f64 = 0.1;
-const SETTLE_SECONDS_MAX: u32 = 300;
 
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     let dir = tempfile::tempdir()?;
@@ -41,7 +34,7 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
         let preloaded = numbers.end;
         tracing::info!(objects = preloaded, "filling the bucket");
         preload(&store.key, &objects, numbers).await?;
-        settle(&store).await?;
+        settle(&store.pids).await?;
         // Gets come first, because puts add objects.
         for (operation, _, name) in OPERATIONS.into_iter().rev().filter(|(_, bytes, _)| *bytes == BYTES) {
             for &clients in &options.clients {
@@ -82,17 +75,4 @@ async fn measure_rounds(
     }
     let read_bytes = process::read_bytes(dir)?.saturating_sub(read_before);
     Ok((samples, read_bytes as f64 / requests))
-}
-
-/// Waits for the compactions that filling has caused, so that their cost is not charged to the next requests.
-async fn settle(store: &Store) -> Result<()> {
-    let cpu_s = || process::cpu_s(store.pids.iter().copied());
-    for _ in 0..SETTLE_SECONDS_MAX {
-        let before_s = cpu_s()?;
-        sleep(Duration::from_secs(1)).await;
-        if cpu_s()? - before_s < IDLE_SHARE {
-            return Ok(());
-        }
-    }
-    bail!("the servers are still busy {SETTLE_SECONDS_MAX} s after the bucket was filled")
 }

@@ -49,7 +49,7 @@ pub(in crate::faults) async fn run(dir: &Path, records: u64, print: &mut dyn FnM
         check_peak_memory(&cluster)?
     ));
     let load = Load::start(&cluster)?;
-    let summary = replace(&mut cluster).await?;
+    let summary = replace(&mut cluster, CATCH_UP_TIMEOUT).await?;
     let load_summary = load.stop().await?;
     print(&summary);
     print(&format!("{load_summary}; {}", check_peak_memory(&cluster)?));
@@ -58,7 +58,7 @@ pub(in crate::faults) async fn run(dir: &Path, records: u64, print: &mut dyn FnM
 }
 
 /// Checks and describes each node's peak resident memory.
-fn check_peak_memory(cluster: &Cluster<Flaredb>) -> Result<String> {
+pub(super) fn check_peak_memory(cluster: &Cluster<Flaredb>) -> Result<String> {
     let peaks: Vec<u64> =
         cluster.members().into_iter().map(|slot| cluster.resident_bytes_max(slot)).collect::<Result<_>>()?;
     let peaks_mib: Vec<_> = peaks.iter().map(|bytes| (bytes >> 20).to_string()).collect();
@@ -68,7 +68,7 @@ fn check_peak_memory(cluster: &Cluster<Flaredb>) -> Result<String> {
 }
 
 /// Kills a follower and replaces it with an empty node.
-async fn replace(cluster: &mut Cluster<Flaredb>) -> Result<String> {
+pub(super) async fn replace(cluster: &mut Cluster<Flaredb>, catch_up_timeout: Duration) -> Result<String> {
     let (leader, _) = cluster.leader().await?;
     let dead = cluster.members().into_iter().find(|&slot| slot != leader).context("there is no follower")?;
     let old_id = cluster.id(dead)?;
@@ -93,7 +93,7 @@ async fn replace(cluster: &mut Cluster<Flaredb>) -> Result<String> {
             .is_ok_and(|status| status.applied_index >= target_index)
             .then_some(())
     };
-    wait_for("the new node to catch up", CATCH_UP_TIMEOUT, has_caught_up).await?;
+    wait_for("the new node to catch up", catch_up_timeout, has_caught_up).await?;
     let catch_up_time = started.elapsed();
     let try_promote = async || admin.cluster().promote(id).await.ok().map(drop);
     wait_for("the new node to be promoted", CATCH_UP_TIMEOUT, try_promote).await?;
