@@ -3,6 +3,7 @@
 //! The cache watches the records for the lifetime of the process. While the database is unavailable, the last
 //! contents stay valid.
 
+mod database_budgets;
 mod domains;
 mod ownership;
 mod sessions;
@@ -100,6 +101,16 @@ impl Projects {
     /// Watches the records in an already open store.
     pub fn over(store: Arc<dyn MetadataStore>) -> Self {
         Self::new(CacheState::Records(Arc::new(Records::new(store))), None)
+    }
+
+    /// Records the last use of tokens, as [`Projects::follow`] does. It connects only when a token was used.
+    pub fn record_uses(&self, config: MetadataConfig, context: &Context) {
+        let shutdown = context.tasks.shutdown();
+        let projects = self.clone();
+        let credentials = credentials(context);
+        context.tasks.spawn("token uses", async move {
+            shutdown.run_until_cancelled(projects.0.uses.write_periodically(&config, &credentials)).await;
+        });
     }
 
     fn new(state: CacheState, operators: Option<Authenticator>) -> Self {

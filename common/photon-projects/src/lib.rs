@@ -21,6 +21,7 @@
 
 mod cache;
 mod credentials;
+mod database_budget;
 mod deprecated;
 pub mod domains;
 mod editor;
@@ -42,6 +43,7 @@ pub mod users;
 pub use self::{
     cache::Projects,
     credentials::credentials,
+    database_budget::DatabaseBudget,
     domains::{DomainGrant, DomainGrants},
     editor::{Editor, TokenCreator},
     error::EditError,

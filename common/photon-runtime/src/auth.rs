@@ -24,7 +24,7 @@ use tonic::Status;
 pub(crate) use self::member_call::{MemberCall, explain_denial};
 use self::tokens::Tokens;
 pub use self::{
-    source::{TokenSource, TokensUnread},
+    source::{StoredCredential, TokenSource, TokensUnread},
     tokens::{TokensError, add_token, remove_token},
 };
 use crate::{
@@ -40,6 +40,9 @@ use crate::{
 
 /// How often the credential of an open stream is checked again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A caller, and whether its token is a stored one.
+type Authenticated = (Arc<Principal>, Option<StoredCredential>);
 
 /// Identifies callers by token or cluster certificate. Clones share the tokens.
 #[derive(Debug, Clone, Default)]
@@ -136,17 +139,17 @@ impl Authenticator {
         &self,
         headers: &HeaderMap,
         peer: &Peer,
-    ) -> Result<Arc<Principal>, Unauthenticated> {
+    ) -> Result<Authenticated, Unauthenticated> {
         let mut credentials = headers.get_all(AUTHORIZATION).iter();
         match (credentials.next(), credentials.next()) {
             (Some(credential), None) => {
                 let token = bearer(credential.as_bytes()).ok_or(Unauthenticated::Scheme)?;
-                self.owner(token)
+                self.look_up(token)
             }
             (Some(_), Some(_)) => Err(Unauthenticated::Scheme),
             (None, _) => match peer {
                 Peer::Anonymous | Peer::Named(_) => Err(Unauthenticated::NoCredentials),
-                Peer::Known(principal) => Ok(Arc::clone(principal)),
+                Peer::Known(principal) => Ok((Arc::clone(principal), None)),
                 Peer::Unknown(error) => Err(Unauthenticated::Certificate(error.as_ref().clone())),
             },
         }
@@ -209,17 +212,25 @@ impl Authenticator {
 
     /// Returns a token's principal. The file is checked first, so its operators can authenticate while the
     /// database is down.
-    fn owner(&self, token: &str) -> Result<Arc<Principal>, Unauthenticated> {
+    fn look_up(&self, token: &str) -> Result<Authenticated, Unauthenticated> {
         let file_principal = self.tokens.read().find(token);
         if let Some(principal) = file_principal {
-            return Ok(principal);
+            return Ok((principal, None));
         }
         let fallback = self.fallback.as_ref().ok_or(Unauthenticated::Token)?;
         let owner = match split_scope(token) {
             (secret, Some(project)) => fallback.scoped_owner(&digest_hex(secret), project)?,
             (secret, None) => fallback.owner(&digest_hex(secret))?,
         };
-        owner.map(Arc::new).ok_or(Unauthenticated::Token)
+        Ok((Arc::new(owner.ok_or(Unauthenticated::Token)?), Some(StoredCredential)))
+    }
+
+    fn owner(&self, token: &str) -> Result<Arc<Principal>, Unauthenticated> {
+        self.look_up(token).map(|(principal, _)| principal)
+    }
+
+    pub(crate) fn connections_max(&self, project_id: &str) -> Option<usize> {
+        self.fallback.as_ref()?.connections_max(project_id)
     }
 }
 
@@ -307,7 +318,7 @@ mod tests {
         ] {
             let result = authenticator.authenticate(&headers(&credentials), &peer);
             assert_eq!(
-                result.map(|principal| principal.as_ref().clone()),
+                result.map(|(principal, _)| principal.as_ref().clone()),
                 expected,
                 "{credentials:?} {peer:?}"
             );
@@ -323,7 +334,7 @@ mod tests {
             let credentials = headers(&[&format!("Bearer {}", token.expose())]);
             authenticator
                 .authenticate(&credentials, &Peer::Anonymous)
-                .map(|principal| principal.as_ref().clone())
+                .map(|(principal, _)| principal.as_ref().clone())
         };
         let records = || Records(Some(member_token.sha256_hex()));
         assert_eq!(authenticate(records(), &member_token), Ok(member()));

@@ -41,7 +41,7 @@ pub enum Action {
 /// The target of an [`Action`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resource<'a> {
-    /// A namespace of the metadata database, by name.
+    /// A namespace of the metadata database, by name. A project's namespace is `PROJECT_ID/NAME`.
     Namespace(&'a str),
     /// The database's cluster: members, status, snapshots.
     Cluster,
@@ -148,6 +148,11 @@ fn operator_may(role: Role, action: Action, resource: &Resource<'_>) -> bool {
 /// Members have no access to other projects. Handlers must also hide the existence of resources that a member
 /// may not read.
 fn member_may(own_project: &str, role: MemberRole, action: Action, resource: &Resource<'_>) -> bool {
+    if let Resource::Namespace(name) = resource {
+        return name
+            .split_once('/')
+            .is_some_and(|(project, _)| role_allows(own_project, role, action, project));
+    }
     let (Resource::Storage(project)
     | Resource::Balancing(project)
     | Resource::Networking(project)

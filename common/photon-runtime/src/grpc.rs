@@ -17,6 +17,7 @@ mod concurrency;
 mod deadline;
 mod descriptors;
 mod detect;
+mod error_details;
 mod json;
 mod linger;
 mod listener;

@@ -7,7 +7,7 @@ use photon_dial::{Attempt, Bearer, Pool, Retries, Route, Safety, until_answered}
 use tonic::{Request, Response, Status, metadata::MetadataValue, transport::Channel};
 
 use crate::{
-    ClientConfig, Cluster, Error, Maintenance, Moves, Namespaces, clock::Clock, config, outcome,
+    ClientConfig, Cluster, Error, Maintenance, Moves, Namespaces, Projects, clock::Clock, config, outcome,
     pipeline::Pipeline, reads::ReadQueues, sessions::Sessions,
 };
 
@@ -110,6 +110,11 @@ impl RdbClient {
     /// Returns the namespace management API.
     pub fn namespaces(&self) -> Namespaces {
         Namespaces(self.clone())
+    }
+
+    /// Returns the API for the namespaces and budgets of projects.
+    pub fn projects(&self) -> Projects {
+        Projects(self.clone())
     }
 
     /// Returns the API for migrating records from or to another store.

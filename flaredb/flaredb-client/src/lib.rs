@@ -20,6 +20,9 @@ mod check;
 mod client;
 mod clock;
 mod cluster;
+#[cfg(feature = "commands")]
+#[doc(hidden)]
+pub mod commands;
 mod commits;
 mod config;
 mod error;
@@ -30,11 +33,13 @@ pub mod namespaced;
 mod namespaces;
 mod outcome;
 mod pipeline;
+mod projects;
 mod raw;
 mod read_streams;
 mod reads;
 mod scan;
 mod sessions;
+pub mod snapshot_file;
 mod strong;
 mod watch;
 
@@ -52,6 +57,7 @@ pub use maintenance::{Maintenance, Snapshot};
 pub use moves::Moves;
 pub use namespaces::Namespaces;
 pub use photon_dial::{NodeError, Tls};
+pub use projects::Projects;
 pub use raw::{RawRead, Stamped};
 pub use scan::{RawScan, Scan, calculate_successor};
 pub use strong::{Read, Swap, idempotency_id};

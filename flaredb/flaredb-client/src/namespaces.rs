@@ -1,9 +1,10 @@
-//! Creating, listing, describing and deleting namespaces.
+//! Creating, listing, describing, updating and deleting namespaces.
 
 use flaredb_proto::{
     v1::{
         CreateNamespaceRequest, DeleteNamespaceRequest, DescribeNamespaceRequest, ListNamespacesRequest,
-        Namespace, namespaces_client::NamespacesClient,
+        Namespace, UpdateNamespaceRequest, namespace_quotas_client::NamespaceQuotasClient,
+        namespaces_client::NamespacesClient,
     },
     validate,
 };
@@ -43,7 +44,7 @@ impl Namespaces {
     /// # Errors
     /// [`Error::NotFound`] if the namespace does not exist.
     pub async fn describe(&self, name: &str) -> Result<Namespace, Error> {
-        check::from_validation(validate::namespace(name))?;
+        check::from_validation(validate::namespace_reference(name))?;
         let request = DescribeNamespaceRequest { name: name.to_owned() };
         let send = |channel, request| async move {
             NamespacesClient::new(channel).describe_namespace(request).await
@@ -51,12 +52,20 @@ impl Namespaces {
         self.0.call(CallPolicy::READ, request, send).await
     }
 
+    /// Changes the quotas of a namespace that belongs to no project.
+    pub async fn update(&self, request: UpdateNamespaceRequest) -> Result<Namespace, Error> {
+        let send = |channel, request| async move {
+            NamespaceQuotasClient::new(channel).update_namespace(request).await
+        };
+        self.0.call(CallPolicy::ONCE, request, send).await
+    }
+
     /// Deletes a namespace and all its records.
     ///
     /// # Errors
     /// [`Error::NotFound`] if the namespace does not exist.
     pub async fn delete(&self, name: &str) -> Result<(), Error> {
-        check::from_validation(validate::namespace(name))?;
+        check::from_validation(validate::namespace_reference(name))?;
         let request = DeleteNamespaceRequest { name: name.to_owned() };
         let send =
             |channel, request| async move { NamespacesClient::new(channel).delete_namespace(request).await };

@@ -6,14 +6,15 @@ mod admin;
 mod eventual;
 mod idempotency;
 mod moves;
+mod quotas;
 mod strong;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use flaredb_proto::v1::{
-    Conflict, Conflicts, FlareRequest, FlareResponse, NamespaceMode, Refused, flare_request::Command,
-    flare_response::Outcome, refused::Reason,
+    Conflict, Conflicts, FlareRequest, FlareResponse, NamespaceMode, QuotaCommand, Refused,
+    flare_request::Command, flare_response::Outcome, refused::Reason,
 };
 use prost::Message as _;
 
@@ -58,8 +59,14 @@ pub(crate) fn apply_request(
 ) -> Result<FlareResponse, EngineError> {
     let request = FlareRequest::decode(command.clone());
     let request = request.map_err(|source| EngineError::Command { index, source })?;
-    let command = request.command.ok_or(EngineError::UnknownCommand { index })?;
-    let outcome = match dispatch(transaction, command) {
+    let result = match request.command {
+        Some(command) => dispatch(transaction, command),
+        None => {
+            let change = QuotaCommand::decode(command.clone()).ok().and_then(|command| command.change);
+            quotas::apply(transaction, change.ok_or(EngineError::UnknownCommand { index })?)
+        }
+    };
+    let outcome = match result {
         Ok(outcome) => outcome,
         Err(CommandError::Refused(details)) => Outcome::Refused(details),
         Err(CommandError::Conflicts(conflicts)) => Outcome::Conflicts(Conflicts { conflicts }),

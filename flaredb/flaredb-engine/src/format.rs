@@ -25,7 +25,10 @@ pub const FIRST: u32 = 1;
 
 /// The newest format that this release supports. Format 3 stores a digest of the request with each
 /// idempotency id.
-pub const NEWEST: u32 = 3;
+pub const NEWEST: u32 = PROJECTS;
+
+/// The format that adds the namespaces of projects, and changes of quotas.
+pub const PROJECTS: u32 = 4;
 
 /// The first byte of a raise command.
 const RAISE_MARKER: u8 = 0;
@@ -44,8 +47,9 @@ pub fn raised_by(command: &[u8]) -> Option<u32> {
 /// Returns the oldest format that can restore rows written in `format`. History is not restored, so it does
 /// not count.
 fn oldest_compatible(format: u32) -> u32 {
-    // Earlier formats ignore the digest that format 3 appends to an idempotency id's row.
-    if format <= 3 { FIRST } else { format }
+    // Earlier formats ignore the digest that format 3 appends to an idempotency id's row. Format 4 adds
+    // commands, but no kind of row.
+    if format <= PROJECTS { FIRST } else { format }
 }
 
 /// Checks that a state in format `own` can restore a snapshot whose format row is `saved`.

@@ -8,6 +8,10 @@ use prost::Message as _;
 
 use crate::EngineError;
 
+/// Set in the ids of projects' namespaces, so that a restore can put another history's system namespaces
+/// beside them.
+pub(crate) const PROJECT_ID_FLAG: u32 = 1 << 31;
+
 /// A namespace's id. Ids are never reused, even after deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NamespaceId(pub u32);
@@ -68,6 +72,11 @@ impl From<NamespaceInfo> for v1::Namespace {
 }
 
 impl NamespaceInfo {
+    /// Returns the ID of the owning project, or `None` for a system namespace.
+    pub fn project(&self) -> Option<&str> {
+        flaredb_proto::split_project_namespace(&self.name).map(|(project, _)| project)
+    }
+
     /// Returns the migration if another store currently serves the records, or `None` if this one does.
     pub fn blocking_move(&self) -> Option<&Move> {
         self.moving.as_deref().filter(|moving| moving.state() != State::Here)

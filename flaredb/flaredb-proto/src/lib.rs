@@ -21,6 +21,16 @@ pub fn resolve_namespace(name: &str) -> &str {
     if name.is_empty() { DEFAULT_NAMESPACE } else { name }
 }
 
+/// Returns the full name of a project's namespace. No system namespace has a slash in its name.
+pub fn project_namespace(project_id: &str, name: &str) -> String {
+    format!("{project_id}/{name}")
+}
+
+/// Splits a full name into the project's ID and the name within it. Returns `None` for a system namespace.
+pub fn split_project_namespace(full_name: &str) -> Option<(&str, &str)> {
+    full_name.split_once('/')
+}
+
 /// Version 1 of the API.
 #[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated; documented in the protobuf files")]
 pub mod v1 {

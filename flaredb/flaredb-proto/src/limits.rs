@@ -23,6 +23,8 @@ pub const SCAN_RECORDS_MAX: usize = 1_024;
 pub const CONFLICT_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of namespaces in a cluster.
 pub const NAMESPACES_MAX: usize = 4_096;
+/// The maximum number of namespaces of all projects together. The rest is kept for system namespaces.
+pub const PROJECT_NAMESPACES_MAX: usize = 3_840;
 /// Longest idempotency id.
 pub const IDEMPOTENCY_ID_BYTES_MAX: usize = 64;
 /// Longest name of a namespace.

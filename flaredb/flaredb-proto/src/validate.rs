@@ -9,7 +9,7 @@ use crate::{
         BATCH_BYTES_MAX, BATCH_OPS_MAX, GET_KEYS_MAX, IDEMPOTENCY_ID_BYTES_MAX, KEY_BYTES_MAX,
         NAMESPACE_BYTES_MAX, VALUE_BYTES_MAX,
     },
-    resolve_namespace,
+    resolve_namespace, split_project_namespace,
     v1::{
         BeginImportRequest, CasDeleteRequest, CasRequest, CommitRequest, Compare, CreateNamespaceRequest,
         GetManyRequest, GetRequest, ImportRequest, NamespaceMode, RawDeleteRequest, RawGetRequest,
@@ -80,9 +80,16 @@ pub fn namespace(name: &str) -> ValidationResult {
     )
 }
 
+/// Validates a reference to an existing namespace: a name, or `PROJECT_ID/NAME`.
+pub fn namespace_reference(reference: &str) -> ValidationResult {
+    let Some((project_id, name)) = split_project_namespace(reference) else { return namespace(reference) };
+    namespace(project_id)?;
+    namespace(name)
+}
+
 /// Validates a compare-and-swap request.
 pub fn cas(request: &CasRequest) -> ValidationResult {
-    namespace(resolve_namespace(&request.namespace))?;
+    namespace_reference(resolve_namespace(&request.namespace))?;
     key(&request.key)?;
     value(&request.value)?;
     idempotency_id(&request.idempotency_id)
@@ -91,7 +98,7 @@ pub fn cas(request: &CasRequest) -> ValidationResult {
 /// Validates a compare-and-delete request. The expected version must not be 0, because an absent record
 /// cannot be deleted.
 pub fn cas_delete(request: &CasDeleteRequest) -> ValidationResult {
-    namespace(resolve_namespace(&request.namespace))?;
+    namespace_reference(resolve_namespace(&request.namespace))?;
     key(&request.key)?;
     if request.expected_version == 0 {
         return invalid("expected_version", "0", "the version of a record, from 1");
@@ -101,13 +108,13 @@ pub fn cas_delete(request: &CasDeleteRequest) -> ValidationResult {
 
 /// Validates a linearizable read.
 pub fn get(request: &GetRequest) -> ValidationResult {
-    namespace(resolve_namespace(&request.namespace))?;
+    namespace_reference(resolve_namespace(&request.namespace))?;
     key(&request.key)
 }
 
 /// Validates a linearizable read of 1 to 256 keys.
 pub fn get_many(request: &GetManyRequest) -> ValidationResult {
-    namespace(resolve_namespace(&request.namespace))?;
+    namespace_reference(resolve_namespace(&request.namespace))?;
     let keys = request.keys.len();
     if !(1..=GET_KEYS_MAX).contains(&keys) {
         return invalid("keys", format!("{keys} keys"), format!("1 to {GET_KEYS_MAX}"));
@@ -117,7 +124,7 @@ pub fn get_many(request: &GetManyRequest) -> ValidationResult {
 
 /// Validates a scan request.
 pub fn scan(request: &ScanRequest) -> ValidationResult {
-    namespace(resolve_namespace(&request.namespace))?;
+    namespace_reference(resolve_namespace(&request.namespace))?;
     range_bound("start_key", &request.start_key)?;
     range_bound("end_key", &request.end_key)?;
     match &request.fold {
@@ -129,7 +136,7 @@ pub fn scan(request: &ScanRequest) -> ValidationResult {
 
 /// Validates a batch: at most 1,024 operations and 8 MiB, with no key written twice.
 pub fn commit(request: &CommitRequest) -> ValidationResult {
-    namespace(resolve_namespace(&request.namespace))?;
+    namespace_reference(resolve_namespace(&request.namespace))?;
     idempotency_id(&request.idempotency_id)?;
     let operations = request.compares.len() + request.writes.len();
     if operations > BATCH_OPS_MAX {
@@ -182,33 +189,33 @@ fn check_unique_keys(writes: &[Write]) -> ValidationResult {
 
 /// Validates a watch request.
 pub fn watch(request: &WatchRequest) -> ValidationResult {
-    namespace(resolve_namespace(&request.namespace))?;
+    namespace_reference(resolve_namespace(&request.namespace))?;
     check_size("prefix", request.prefix.len(), KEY_BYTES_MAX)
 }
 
 /// Validates an eventual write.
 pub fn raw_put(request: &RawPutRequest) -> ValidationResult {
-    namespace(resolve_namespace(&request.namespace))?;
+    namespace_reference(resolve_namespace(&request.namespace))?;
     key(&request.key)?;
     value(&request.value)
 }
 
 /// Validates an eventual read.
 pub fn raw_get(request: &RawGetRequest) -> ValidationResult {
-    namespace(resolve_namespace(&request.namespace))?;
+    namespace_reference(resolve_namespace(&request.namespace))?;
     key(&request.key)
 }
 
 /// Validates an eventual scan request.
 pub fn raw_scan(request: &RawScanRequest) -> ValidationResult {
-    namespace(resolve_namespace(&request.namespace))?;
+    namespace_reference(resolve_namespace(&request.namespace))?;
     range_bound("start_key", &request.start_key)?;
     range_bound("end_key", &request.end_key)
 }
 
 /// Validates an eventual delete.
 pub fn raw_delete(request: &RawDeleteRequest) -> ValidationResult {
-    namespace(resolve_namespace(&request.namespace))?;
+    namespace_reference(resolve_namespace(&request.namespace))?;
     key(&request.key)
 }
 

@@ -1,5 +1,5 @@
 //! Admission control when space is short: large namespaces stop growing before small ones, and deletions
-//! always pass.
+//! always pass. Projects stop before any system namespace is affected, and never use the reserve.
 
 use std::{
     collections::HashMap,
@@ -29,6 +29,8 @@ const BOOKKEEPING_BYTES: usize = 2 << 10;
 const UPDATE_BYTES: usize = 256;
 /// A commit that deletes a key with this suffix declares that its updates lead to deletions.
 const FREES_SPACE_SUFFIX: &[u8] = b"/frees-space";
+/// Projects leave this much free beyond twice the headroom of the largest system namespace.
+const PROJECT_MARGIN_BYTES: u64 = 64 << 20;
 /// With this much spare space, no namespace is near its headroom.
 const AMPLE_BYTES: u64 = 4 * HEADROOM_BYTES_MAX;
 /// How long writes rely on a finding of ample space, instead of each querying the file system.
@@ -43,6 +45,8 @@ pub(crate) struct Budget {
     /// Free space on the best quorum that excludes this node. A leader that runs low transfers leadership to
     /// that quorum.
     peers_free_bytes: AtomicU64,
+    /// The headroom below which a system namespace would lose its history.
+    system_headroom_bytes: AtomicU64,
     /// The size at which each namespace's growth was blocked. A namespace may grow back to that size, because
     /// deleted records free their space only when later writes trigger a RocksDB compaction.
     blocked_at_bytes: Mutex<HashMap<u32, u64>>,
@@ -57,6 +61,7 @@ impl Budget {
             free_space,
             namespace_bytes_max,
             peers_free_bytes: AtomicU64::new(0),
+            system_headroom_bytes: AtomicU64::new(HEADROOM_BYTES_MAX),
             blocked_at_bytes: Mutex::default(),
             ample_at: Mutex::default(),
         }
@@ -68,6 +73,17 @@ impl Budget {
         self.peers_free_bytes.store(free_bytes.get(voters / 2).copied().unwrap_or(0), Ordering::Relaxed);
     }
 
+    /// Records the sizes of the system namespaces.
+    pub(crate) fn observe_system(&self, namespaces: &[NamespaceInfo]) {
+        let largest = namespaces.iter().map(|namespace| namespace.bytes + namespace.history_bytes).max();
+        self.system_headroom_bytes.store(headroom(largest.unwrap_or(0)), Ordering::Relaxed);
+    }
+
+    /// Whether projects have used all the disk space that they may.
+    pub(crate) fn is_full_for_projects(&self) -> bool {
+        self.spare_bytes() < 2 * self.system_headroom_bytes.load(Ordering::Relaxed) + PROJECT_MARGIN_BYTES
+    }
+
     /// Admits a write. Returns whether it may use the disk's reserve.
     pub(crate) fn admit(
         &self,
@@ -75,6 +91,9 @@ impl Budget {
         namespace: &NamespaceInfo,
         command: &Command,
     ) -> Result<bool, RequestError> {
+        if namespace.project().is_some() {
+            return self.admit_project(state, namespace, command).map(|()| false);
+        }
         if self.free_space.admit(false).is_err() {
             return Ok(Effect::estimate(state, namespace.id, command).frees_space());
         }
@@ -92,12 +111,31 @@ impl Budget {
     /// Whether space is so low that this namespace's old history should be discarded.
     pub(crate) fn is_low_on_space(&self, namespace: &NamespaceInfo) -> bool {
         self.free_space.admit(false).is_err()
+            || (namespace.project().is_some() && self.is_full_for_projects())
             || self.spare_bytes() < headroom(namespace.bytes + namespace.history_bytes)
     }
 
     /// The approximate size at which low disk space would block this namespace's growth.
     pub(crate) fn disk_capacity_bytes(&self, namespace: &NamespaceInfo) -> u64 {
         namespace.bytes.saturating_add(self.spare_bytes().saturating_sub(headroom(namespace.bytes)))
+    }
+
+    /// The allowances for the services' bookkeeping do not apply, because a project could repeat them at will.
+    fn admit_project(
+        &self,
+        state: &Region,
+        namespace: &NamespaceInfo,
+        command: &Command,
+    ) -> Result<(), RequestError> {
+        if !self.is_full_for_projects() {
+            return Ok(());
+        }
+        let effect = Effect::estimate(state, namespace.id, command);
+        if effect.deleted > 0 && effect.added_bytes == 0 {
+            return Ok(());
+        }
+        let reason = "the remaining space is kept for the cloud's services, so projects can only delete";
+        Err(RequestError::NoSpace(reason.to_owned()))
     }
 
     fn check_growth(&self, namespace: &NamespaceInfo) -> Result<(), RequestError> {

@@ -1,4 +1,4 @@
-//! Warns the operator before a namespace is full.
+//! Warns the operator before a system namespace is full. A project's full namespace is its own concern.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +17,13 @@ pub(crate) async fn monitor(node: Arc<Node>, condition: Condition) {
     loop {
         let mut problems = Vec::new();
         for region in node.regions.iter() {
-            for namespace in &region.state.namespaces() {
+            let (system, projects): (Vec<_>, Vec<_>) =
+                region.state.namespaces().into_iter().partition(|namespace| namespace.project().is_none());
+            region.budget.observe_system(&system);
+            if !projects.is_empty() && region.budget.is_full_for_projects() {
+                problems.push("the namespaces of projects use all of their disk space".to_owned());
+            }
+            for namespace in &system {
                 problems.extend(usage_warning(namespace, &region.budget));
             }
         }

@@ -3,9 +3,7 @@
 //! Data goes to stdout and messages to stderr. A failed command prints what failed, why, and what to do next.
 //! Exit codes: 64 usage, 1 failure, 2 incomplete snapshot, 3 not found, 4 conflict, 5 unavailable.
 
-mod archive;
 mod connect;
-mod data;
 mod doctor;
 mod failure;
 mod member;
@@ -13,11 +11,11 @@ mod namespace;
 mod output;
 mod snapshot;
 mod status;
-mod watch;
 
 use std::{future::Future, path::PathBuf, process::ExitCode};
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use flaredb_client::commands::{Environment, RecordCommand};
 use photon_runtime::operator::{Shell, completions, manual};
 
 use crate::FlareDb;
@@ -73,16 +71,8 @@ enum Command {
     /// Create, list and delete namespaces.
     #[command(alias = "namespaces", subcommand)]
     Namespace(namespace::NamespaceCommand),
-    /// Read one record.
-    Get(data::Get),
-    /// Write one record.
-    Put(data::Put),
-    /// Delete one record.
-    Delete(data::Delete),
-    /// Read a range of records in key order.
-    Scan(data::Scan),
-    /// Stream changes until interrupted with Ctrl-C.
-    Watch(watch::Watch),
+    #[command(flatten)]
+    Record(RecordCommand),
     /// Save a cluster snapshot, or restore one into a new cluster.
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
@@ -132,11 +122,17 @@ async fn dispatch(command: Command, options: &Options) -> anyhow::Result<()> {
             member::run(command.unwrap_or(member::MemberCommand::List), options).await
         }
         Command::Namespace(command) => namespace::run(command, options).await,
-        Command::Get(get) => get.run(options).await,
-        Command::Put(put) => put.run(options).await,
-        Command::Delete(delete) => delete.run(options).await,
-        Command::Scan(scan) => scan.run(options).await,
-        Command::Watch(watch) => watch.run(options).await,
+        Command::Record(command) => {
+            let environment = Environment {
+                client: Box::pin(options.connect.client()),
+                output: options.output,
+                report: |message| {
+                    output::remark(message);
+                    Ok(())
+                },
+            };
+            command.run(environment).await
+        }
         Command::Snapshot(command) => snapshot::run(command, options).await,
     }
 }

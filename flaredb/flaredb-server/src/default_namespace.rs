@@ -24,7 +24,8 @@ pub(crate) const PLACEHOLDER: NamespaceId = NamespaceId(0);
 /// Returns the stored namespace, or else the placeholder.
 pub(crate) fn describe(region: &Region) -> Result<NamespaceInfo, RequestError> {
     // Read the placeholder first: its revision must predate a concurrent first write.
-    let placeholder = region.state.placeholder_namespace(DEFAULT_NAMESPACE);
+    let placeholder =
+        flaredb_node::reads::lookup_now(|| region.state.placeholder_namespace(DEFAULT_NAMESPACE));
     let placeholder = placeholder.map_err(|error| RequestError::from_read_error(DEFAULT_NAMESPACE, error))?;
     Ok(region.state.namespace(DEFAULT_NAMESPACE).unwrap_or(placeholder))
 }

@@ -17,7 +17,7 @@ use crate::{
     config::StorageConfig,
     history::{Retention, RevisionTimeline},
     node::Node,
-    region::Region,
+    region::{Region, Route},
     service::spawn_blocking_read,
     status::RequestError,
 };
@@ -27,6 +27,11 @@ const COLLECTIONS_PER_RETENTION: u32 = 24;
 
 /// Minimum number of expired idempotency IDs that justifies a log entry.
 const EXPIRED_IDS_MIN: u64 = 1_000;
+
+/// A member's write frees at most this much beyond the excess, which keeps the command short.
+const TRIM_SLACK_BYTES: u64 = 64 << 10;
+/// Exceeds a member's largest batch. The leader frees a greater excess, such as after a resize.
+const TRIM_BYTES_MAX: u64 = 4 << 20;
 
 /// Periodically compacts history and collects tombstones while this node leads `region`. Runs until the
 /// future is dropped.
@@ -66,11 +71,33 @@ async fn execute_plan(region: &Region, plan: Plan) -> Result<(), RequestError> {
     match plan {
         Plan::History { namespace_id, revision, bytes, ids_revision } => {
             let size_target = revision_to_free_bytes(region, namespace_id, bytes).await?;
-            compact(region, namespace_id, revision.max(size_target), ids_revision).await
+            compact(region, Route::Local, namespace_id, revision.max(size_target), ids_revision).await
         }
         Plan::Tombstones { namespace_id, before_ts } => {
             collect_tombstones(region, namespace_id, before_ts).await
         }
+    }
+}
+
+/// Compacts the history of a project's namespace if it exceeds the namespace's size. Keeps idempotency IDs.
+pub(crate) async fn trim_history(region: &Region, route: Route, name: &str) -> Result<(), RequestError> {
+    let namespace = region.state.namespace(name);
+    let Some(namespace) = namespace.filter(|info| info.history_bytes > info.bytes_max) else { return Ok(()) };
+    let slack = TRIM_SLACK_BYTES.min(namespace.bytes_max / 8);
+    let bytes = TRIM_BYTES_MAX.min(namespace.history_bytes - namespace.bytes_max + slack);
+    let state = region.state.clone();
+    let id = namespace.id;
+    let revision = spawn_blocking_read(name, move || state.history_up_to(id, bytes)).await?;
+    // The newest revision is always retained.
+    if revision < namespace.oldest_stored_revision() {
+        return Ok(());
+    }
+    match compact(region, route, id.0, revision, 0).await {
+        // The caller's own write has not been proposed.
+        Err(RequestError::Indeterminate) => {
+            Err(RequestError::Unavailable("the leader did not respond; nothing was written".to_owned()))
+        }
+        result => result,
     }
 }
 
@@ -87,6 +114,7 @@ async fn revision_to_free_bytes(region: &Region, namespace_id: u32, bytes: u64) 
 /// Proposes compactions until `revision` is reached, because each command removes only a bounded amount.
 async fn compact(
     region: &Region,
+    route: Route,
     namespace_id: u32,
     revision: u64,
     ids_revision: u64,
@@ -94,7 +122,7 @@ async fn compact(
     let mut previous_oldest = None;
     loop {
         let command = CompactHistory { namespace_id, revision, ids_revision: Some(ids_revision) };
-        match region.propose(Command::CompactHistory(command)).await? {
+        match region.propose_via(route, Command::CompactHistory(command)).await? {
             // In format 1, the remainder of a very large revision stays until the cluster is upgraded.
             Outcome::Done(oldest) if region.state.format() < 2 && previous_oldest == Some(oldest) => {
                 return Ok(());
@@ -163,7 +191,8 @@ impl LeaderState {
 
     fn plan(&mut self, region: &Region, mut round: Round) -> Vec<Plan> {
         let namespaces = region.state.namespaces();
-        self.timelines.retain(|id, _| namespaces.iter().any(|namespace| namespace.id.0 == *id));
+        self.timelines
+            .retain(|id, _| namespaces.binary_search_by_key(id, |namespace| namespace.id.0).is_ok());
         round.before_ts = round.before_ts.filter(|_| self.collection_is_due(round.uptime));
         namespaces
             .iter()
@@ -179,7 +208,10 @@ impl LeaderState {
         let timeline = self.timelines.entry(namespace_id).or_default();
         timeline.record(round.uptime, namespace.revision);
         let ids_revision = timeline.id_expiry_target(round.uptime, self.retention);
-        let bytes = namespace.history_bytes.saturating_sub(self.retention.bytes_max);
+        let own_bytes_max = if namespace.project().is_some() { namespace.bytes_max } else { u64::MAX };
+        let bytes = namespace.history_bytes.saturating_sub(self.retention.bytes_max.min(own_bytes_max));
+        // The newest revision is always retained, even if it alone exceeds the limit.
+        let bytes = if namespace.oldest_revision < namespace.revision { bytes } else { 0 };
         // Deleted records use space until their history is compacted.
         let retention =
             if is_low_on_space { Retention { revisions_max: 0, ..self.retention } } else { self.retention };

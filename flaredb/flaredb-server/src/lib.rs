@@ -11,6 +11,7 @@
 //!   never enough.
 //! - A write is reported as failed only if it did not happen. An unknown outcome is reported as unknown.
 //! - A watcher receives every revision completely, once and in order, or an error. There are no gaps.
+//! - A token that is stored in the database reaches only the namespaces of projects.
 //! - All queues and buffers are bounded: proposals, watches, batches, pages and chunks.
 //!
 //! # Deliberate restrictions
@@ -35,6 +36,7 @@ mod server;
 mod service;
 mod session;
 mod status;
+mod tenants;
 
 pub use config::Config;
 pub use flaredb_node::{ClaimError, OpenError};

@@ -7,17 +7,19 @@
 use std::{collections::BTreeMap, ops::Deref, sync::Arc};
 
 use bytes::Bytes;
-use flaredb_engine::{Applied, EngineError, Entry, NamespaceId, NamespaceInfo, REUSED_IDEMPOTENCY_ID};
-use flaredb_node::{Commands, Host, Hosted, NotProposed, SpaceError};
+use flaredb_engine::{
+    Applied, EngineError, Entry, NamespaceId, NamespaceInfo, REUSED_IDEMPOTENCY_ID, format,
+};
+use flaredb_node::{Commands, Host, Hosted, NotProposed, SpaceError, reads};
 use flaredb_proto::{
     DEFAULT_NAMESPACE,
     v1::{
-        Conflict, FlareRequest, FlareResponse, NamespaceMode, Refused, flare_request::Command,
-        flare_response::Outcome, refused::Reason,
+        Conflict, FlareRequest, FlareResponse, NamespaceMode, QuotaCommand, Refused, flare_request::Command,
+        flare_response::Outcome, quota_command::Change, refused::Reason,
     },
 };
 use flaredb_raft::{ProposeError, ReadError, Role};
-use prost::Message as _;
+use prost::Message;
 
 use crate::{
     budget::{self, Budget},
@@ -56,6 +58,10 @@ impl Commands for FlareCommands {
     fn apply(&self, entries: &[Entry<'_>], applied: Applied) -> Result<Vec<Bytes>, EngineError> {
         let responses = self.0.apply(entries, applied)?;
         Ok(responses.iter().map(|response| response.encode_to_vec().into()).collect())
+    }
+
+    fn prefetch(&self, entries: &[Entry<'_>]) {
+        self.0.prefetch(entries);
     }
 
     fn makes_room(&self, command: &[u8]) -> bool {
@@ -143,7 +149,23 @@ impl Region {
     /// Like [`Region::propose`], by the given route.
     pub(crate) async fn propose_via(&self, route: Route, command: Command) -> Result<Outcome, RequestError> {
         // Commands of the node and the operator have a share of their own, so that bulk writes cannot block them.
-        self.submit(route, PLACEHOLDER, reclaims_space(&command), command).await
+        self.submit(route, PLACEHOLDER, reclaims_space(&command), FlareRequest { command: Some(command) })
+            .await
+    }
+
+    /// Proposes a change of quotas.
+    pub(crate) async fn change_quota(&self, route: Route, change: Change) -> Result<Outcome, RequestError> {
+        self.check_quota_support()?;
+        self.submit(route, PLACEHOLDER, false, QuotaCommand { change: Some(change) }).await
+    }
+
+    /// Fails until every member can apply a [`QuotaCommand`].
+    pub(crate) fn check_quota_support(&self) -> Result<(), RequestError> {
+        if self.state.format() >= format::PROJECTS {
+            return Ok(());
+        }
+        let reason = "budgets and quota changes wait until all FlareDB nodes are upgraded and reachable";
+        Err(RequestError::Unavailable(reason.to_owned()))
     }
 
     async fn propose_in(
@@ -152,12 +174,12 @@ impl Region {
         namespace: &NamespaceInfo,
         command: Command,
     ) -> Result<Outcome, RequestError> {
-        let admission = self.budget.admit(&self.state, namespace, &command);
+        let admission = reads::lookup(|| self.budget.admit(&self.state, namespace, &command)).await;
         // The leader applies no budget to forwarded writes, so this node's decision is final for them.
         if admission.is_err() && route == Route::Local {
             self.check_leader()?;
         }
-        self.submit(route, namespace.id, admission?, command).await
+        self.submit(route, namespace.id, admission?, FlareRequest { command: Some(command) }).await
     }
 
     async fn submit(
@@ -165,9 +187,8 @@ impl Region {
         route: Route,
         share: NamespaceId,
         frees_space: bool,
-        command: Command,
+        request: impl Message,
     ) -> Result<Outcome, RequestError> {
-        let request = FlareRequest { command: Some(command) };
         let bytes = request.encoded_len();
         let encode = || request.encode_to_vec().into();
         let response = match route {

@@ -6,7 +6,8 @@ use flaredb_node::salvage::{Doubts, Salvage, applied_at};
 use flaredb_proto::{
     prefix_end,
     v1::{
-        CasCommit, Compare, FlareRequest, Write, flare_request::Command, flare_response::Outcome, write::Op,
+        CasCommit, Compare, FlareRequest, QuotaCommand, Write, flare_request::Command,
+        flare_response::Outcome, quota_command::Change, write::Op,
     },
 };
 use prost::Message as _;
@@ -34,7 +35,10 @@ impl Salvage for FlareCommands {
     fn apply_in_doubt(&self, index: u64, command: &Bytes, doubts: &mut Doubts) -> Result<(), ReadError> {
         let apply =
             |command: &Bytes| self.0.apply(&[Entry { index, command: Some(command) }], applied_at(index));
-        let Some(mut commit) = decode_commit(command) else { return Ok(apply(command).map(drop)?) };
+        let Some(mut commit) = decode_commit(command) else {
+            let waived = self.waive_lost_budget(command, doubts)?;
+            return Ok(apply(waived.as_ref().unwrap_or(command)).map(drop)?);
+        };
         let namespace = NamespaceId(commit.namespace_id);
         let mut waived = Vec::new();
         for compare in std::mem::take(&mut commit.compares) {
@@ -77,6 +81,22 @@ impl Salvage for FlareCommands {
             })?;
         }
         Ok(())
+    }
+}
+
+impl FlareCommands {
+    /// Rewrites a reservation whose budget record is lost, so that it succeeds. A rejection would give its
+    /// namespace's ID, and with it the later writes, to the next namespace.
+    fn waive_lost_budget(&self, command: &Bytes, doubts: &mut Doubts) -> Result<Option<Bytes>, ReadError> {
+        let change = QuotaCommand::decode(command.clone()).ok().and_then(|command| command.change);
+        let Some(Change::Reserve(mut reserve)) = change else { return Ok(None) };
+        let Some(budgets) = self.0.namespace(&reserve.budget_namespace) else { return Ok(None) };
+        if !doubts.read(budgets.id, &reserve.budget_key)? {
+            return Ok(None);
+        }
+        let (record, _) = self.0.get(budgets.id, &reserve.budget_key)?;
+        reserve.budget_version = record.map_or(0, |record| record.version);
+        Ok(Some(QuotaCommand { change: Some(Change::Reserve(reserve)) }.encode_to_vec().into()))
     }
 }
 

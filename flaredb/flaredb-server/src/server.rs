@@ -14,7 +14,9 @@ use flaredb_node::{
 use flaredb_proto::v1::{
     cluster_server::ClusterServer, kv_cas_server::KvCasServer, kv_raw_server::KvRawServer,
     kv_reads_server::KvReadsServer, maintenance_server::MaintenanceServer, members_server::MembersServer,
-    moves_server::MovesServer, namespaces_server::NamespacesServer,
+    moves_server::MovesServer, namespace_quotas_server::NamespaceQuotasServer,
+    namespaces_server::NamespacesServer, project_budgets_server::ProjectBudgetsServer,
+    project_namespaces_server::ProjectNamespacesServer,
 };
 use flaredb_raft::Connector;
 use photon_registry::ServiceInfo;
@@ -23,6 +25,7 @@ use tonic::service::interceptor::InterceptedService;
 
 use crate::{
     capacity, cluster_time, config::Config, leader, metrics::NamespaceSizes, node::Node, service::Api,
+    status, tenants::Tenants,
 };
 
 /// RPCs that are exempt from the request deadline. Watches and read streams are long-lived, and a snapshot's
@@ -76,7 +79,10 @@ impl Service for FlareDb {
             ServiceInfo { service: Self::NAME, number, address },
             &context,
         )?;
-        Ok(services(&node, &context, config.server.message_size_max())?.into())
+        let tenants = Arc::new(Tenants::start(node.regions.first()?, &config, &context));
+        let api = Api::new(Arc::clone(&node), Arc::clone(&tenants), context.audit.clone());
+        let server = services(&node, api, &context, config.server.message_size_max())?;
+        Ok(Started::from(server).tokens(tenants))
     }
 }
 
@@ -94,8 +100,12 @@ fn warn_if_moved(node: &Node) {
 }
 
 /// Builds the gRPC server with all services and their request size limit.
-fn services(node: &Arc<Node>, context: &Context, request_bytes_max: usize) -> Result<GrpcServer, StartError> {
-    let api = Api::new(Arc::clone(node), context.audit.clone());
+fn services(
+    node: &Node,
+    api: Api,
+    context: &Context,
+    request_bytes_max: usize,
+) -> Result<GrpcServer, StartError> {
     let audits = AuditsHandler::service(node.regions.iter().map(|region| Arc::clone(region.hosted())));
     let repairs = RepairsHandler::service(&node.host, node.regions.first()?.hosted(), context);
     let server = GrpcServer::new()
@@ -111,10 +121,14 @@ fn services(node: &Arc<Node>, context: &Context, request_bytes_max: usize) -> Re
         .service(KvReadsServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
         .service(KvRawServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
         .service(NamespacesServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
+        .service(NamespaceQuotasServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
+        .service(ProjectNamespacesServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
+        .service(ProjectBudgetsServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
         .service(MovesServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
         .service(ClusterServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
         .service(MembersServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
         .service(MaintenanceServer::new(api).max_decoding_message_size(request_bytes_max))
+        .error_details(status::DETAIL_TYPE, status::expects_bare_detail)
         .internal(InterceptedService::new(audits, peers_only(FlareDb::NAME)))
         .internal(InterceptedService::new(repairs, peers_only(FlareDb::NAME)))
         // The Raft service has its own message size limit, because a batch of log entries is larger than any

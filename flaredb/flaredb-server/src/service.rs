@@ -1,9 +1,10 @@
 //! The gRPC services. Each request is authorized, validated and routed to its region.
 //!
-//! Every RPC starts with [`Api::authorize_namespace`] or [`Api::authorize_cluster`], so none can skip
-//! authorization. Fields are validated by `flaredb_proto::validate`, as in clients and embedded stores. Only
+//! Every RPC starts by authorizing its [`Caller`], and a member's then waits for its project's turn
+//! (`tenants`). Fields are validated by `flaredb_proto::validate`, as in clients and embedded stores. Only
 //! [`crate::status`] builds gRPC statuses.
 
+mod caller;
 pub(crate) mod cas;
 mod clients;
 pub(crate) mod cluster;
@@ -12,6 +13,8 @@ pub(crate) mod diagnostics;
 pub(crate) mod maintenance;
 pub(crate) mod moves;
 pub(crate) mod namespaces;
+mod project_budgets;
+mod project_namespaces;
 pub(crate) mod raw;
 mod response_size;
 mod shared_records;
@@ -21,17 +24,18 @@ pub(crate) mod watch;
 use std::{ops::Deref, sync::Arc};
 
 use flaredb_engine::ReadError;
-use flaredb_proto::{DEFAULT_NAMESPACE, validate::InvalidField};
-use photon_runtime::{Action, Principal, Resource, audit::AuditLog, authorize, principal};
+use flaredb_proto::validate::InvalidField;
+use photon_runtime::{Action, Resource, audit::AuditLog};
 use tonic::{Request, Status};
 
-use self::clients::Clients;
-use crate::{node::Node, region::Region, status::RequestError};
+use self::{caller::Caller, clients::Clients};
+use crate::{node::Node, region::Region, status::RequestError, tenants::Tenants};
 
 /// State shared by all gRPC services.
 #[derive(Debug, Clone)]
 pub(crate) struct Api {
     node: Arc<Node>,
+    tenants: Arc<Tenants>,
     clients: Arc<Clients>,
     audit_log: AuditLog,
 }
@@ -45,8 +49,8 @@ impl Deref for Api {
 }
 
 impl Api {
-    pub(crate) fn new(node: Arc<Node>, audit_log: AuditLog) -> Self {
-        Self { node, clients: Arc::default(), audit_log }
+    pub(crate) fn new(node: Arc<Node>, tenants: Arc<Tenants>, audit_log: AuditLog) -> Self {
+        Self { node, tenants, clients: Arc::default(), audit_log }
     }
 
     /// Authorizes the caller for `action` on a namespace, and returns the namespace's region.
@@ -56,40 +60,27 @@ impl Api {
         action: Action,
         namespace: &str,
     ) -> Result<&Arc<Region>, Status> {
-        self.authorize_principal(principal(request)?, action, namespace)
+        self.authorize_caller(&Caller::of(request)?, action, namespace)
     }
 
-    /// Authorizes `principal` for `action` on a namespace, and returns the namespace's region. Fails on a
+    /// Authorizes `caller` for `action` on a namespace, and returns the namespace's region. Fails on a
     /// quarantined node.
-    fn authorize_principal(
+    fn authorize_caller(
         &self,
-        principal: &Principal,
+        caller: &Caller,
         action: Action,
         namespace: &str,
     ) -> Result<&Arc<Region>, Status> {
-        authorize(principal, action, &Resource::Namespace(namespace))?;
+        caller.authorize(action, &Resource::Namespace(namespace))?;
         self.quarantine.check().map_err(RequestError::from)?;
         Ok(self.regions.for_namespace(namespace)?)
     }
 
     /// Authorizes the caller for `action` on the cluster, and returns the first region.
     fn authorize_cluster<T>(&self, request: &Request<T>, action: Action) -> Result<&Arc<Region>, Status> {
-        authorize(principal(request)?, action, &Resource::Cluster)?;
+        Caller::of(request)?.authorize(action, &Resource::Cluster)?;
         Ok(self.regions.first()?)
     }
-}
-
-/// Replaces an empty name by `default`. Data calls do this first, so that the resolved name is the one
-/// authorized.
-fn resolve(namespace: &mut String) {
-    if namespace.is_empty() {
-        namespace.push_str(DEFAULT_NAMESPACE);
-    }
-}
-
-/// Whether this caller may read a namespace.
-fn may_read(principal: &Principal, namespace: &str) -> bool {
-    authorize(principal, Action::Read, &Resource::Namespace(namespace)).is_ok()
 }
 
 impl From<InvalidField> for RequestError {
@@ -103,7 +94,7 @@ pub(crate) async fn spawn_blocking_read<T: Send + 'static>(
     namespace: &str,
     read: impl FnOnce() -> Result<T, ReadError> + Send + 'static,
 ) -> Result<T, RequestError> {
-    let join_result = tokio::task::spawn_blocking(read).await;
+    let join_result = flaredb_node::reads::spawn(read).await;
     let result = join_result.map_err(|error| RequestError::Unavailable(error.to_string()))?;
     result.map_err(|error| RequestError::from_read_error(namespace, error))
 }

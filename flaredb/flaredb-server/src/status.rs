@@ -1,18 +1,32 @@
 //! Request errors and their conversion to gRPC statuses.
 //!
 //! A status code cannot carry the leader's address or the oldest retained revision, so the details hold an
-//! encoded `ErrorDetail`. A write that may have been applied is always reported as
-//! [`RequestError::Indeterminate`], never as a definite failure.
+//! encoded `ErrorDetail`. The runtime wraps it in a `google.rpc.Status` for all but our own clients. A write
+//! that may have been applied is always reported as [`RequestError::Indeterminate`], never as a definite
+//! failure.
 
 use bytes::Bytes;
 use flaredb_engine::{EngineError, ReadError};
 use flaredb_node::{Busy, Quarantined};
-use flaredb_proto::v1::{
-    self, ErrorDetail, InvalidField, Move, Moved, NoSpace, NotLeader, QuotaExceeded, TooOld, WrongMode,
-    error_detail::Kind, r#move::State,
+use flaredb_proto::{
+    CLIENT_HEADER, split_project_namespace,
+    v1::{
+        self, ErrorDetail, InvalidField, Move, Moved, NoSpace, NotLeader, QuotaExceeded, TooOld, WrongMode,
+        error_detail::Kind, r#move::State,
+    },
 };
 use prost::Message as _;
-use tonic::{Code, Status};
+use tonic::{Code, Status, codegen::http::HeaderMap};
+
+/// The message type of the details of a status.
+pub(crate) const DETAIL_TYPE: &str = "photon.flaredb.v1.ErrorDetail";
+
+/// Whether the caller may be `flaredb-client`, which decodes a bare `ErrorDetail`. Its older releases send no
+/// header of their own.
+pub(crate) fn expects_bare_detail(headers: &HeaderMap) -> bool {
+    headers.contains_key(CLIENT_HEADER)
+        || headers.get("user-agent").is_some_and(|agent| agent.as_bytes().starts_with(b"tonic/"))
+}
 
 /// An error from handling a request.
 #[derive(Debug, thiserror::Error)]
@@ -28,10 +42,10 @@ pub(crate) enum RequestError {
         accepted: String,
     },
     /// There is no such namespace.
-    #[error("namespace {0:?} does not exist; create it with: flaredb namespace create {0}")]
+    #[error("{}", describe_missing(.0))]
     NoNamespace(String),
     /// A namespace with this name already exists.
-    #[error("namespace {0:?} exists already")]
+    #[error("namespace {:?} exists already", short_name(.0))]
     NamespaceExists(String),
     /// The operation is not supported in the namespace's mode.
     #[error("namespace {namespace:?} is {mode}: this operation is refused there")]
@@ -42,7 +56,11 @@ pub(crate) enum RequestError {
         mode: &'static str,
     },
     /// The namespace is full.
-    #[error("namespace {namespace:?} is at its quota of {limit} {quota}; delete records or raise the quota")]
+    #[error(
+        "namespace {:?} is at its quota of {limit} {quota}; delete records or {}",
+        short_name(namespace),
+        quota_fix(namespace)
+    )]
     Quota {
         /// The namespace.
         namespace: String,
@@ -51,6 +69,24 @@ pub(crate) enum RequestError {
         /// The quota.
         limit: u64,
     },
+    /// The project's budget does not cover the request.
+    #[error("{message}; an operator sets the budget with: photon project limit")]
+    OverBudget {
+        /// The limit that was reached, and the usage.
+        message: String,
+        /// "project_bytes" or "project_namespaces".
+        quota: &'static str,
+        /// The limit.
+        limit: u64,
+    },
+    /// A member's request waited too long for its turn.
+    #[error(
+        "the project has more requests than its {0} units per second and its share of this node allow; try again later"
+    )]
+    Throttled(u32),
+    /// There is no such project, or the caller may not see it.
+    #[error("there is no project {0:?}")]
+    NoProject(String),
     /// The revision has been compacted.
     #[error("revision {requested} is older than the retained history, which starts at {oldest}; read again")]
     TooOld {
@@ -132,6 +168,11 @@ impl RequestError {
         Self::Invalid { field: field.into(), found: found.into(), accepted: accepted.into() }
     }
 
+    pub(crate) fn no_budget() -> Self {
+        let message = "the project has no database budget".to_owned();
+        Self::OverBudget { message, quota: "project_bytes", limit: 0 }
+    }
+
     /// Converts an error from reading `namespace`.
     pub(crate) fn from_read_error(namespace: &str, error: ReadError) -> Self {
         match error {
@@ -147,12 +188,16 @@ impl RequestError {
     fn code(&self) -> Code {
         match self {
             Self::Invalid { .. } | Self::FutureRevision { .. } => Code::InvalidArgument,
-            Self::NoNamespace(_) | Self::NoMember(_) => Code::NotFound,
+            Self::NoNamespace(_) | Self::NoMember(_) | Self::NoProject(_) => Code::NotFound,
             Self::NamespaceExists(_) => Code::AlreadyExists,
             Self::WrongMode { .. } | Self::FailedPrecondition(_) | Self::Moved { .. } => {
                 Code::FailedPrecondition
             }
-            Self::Quota { .. } | Self::Busy { .. } | Self::NoSpace(_) => Code::ResourceExhausted,
+            Self::Quota { .. }
+            | Self::OverBudget { .. }
+            | Self::Throttled(_)
+            | Self::Busy { .. }
+            | Self::NoSpace(_) => Code::ResourceExhausted,
             Self::TooOld { .. } | Self::ForeignRevision { .. } => Code::OutOfRange,
             Self::NotLeader { .. } | Self::Unavailable(_) => Code::Unavailable,
             Self::Indeterminate => Code::Unknown,
@@ -175,7 +220,7 @@ impl RequestError {
             Self::WrongMode { namespace, mode } => {
                 Kind::WrongMode(WrongMode { namespace: namespace.clone(), mode: (*mode).to_owned() })
             }
-            Self::Quota { quota, limit, .. } => {
+            Self::Quota { quota, limit, .. } | Self::OverBudget { quota, limit, .. } => {
                 Kind::QuotaExceeded(QuotaExceeded { quota: (*quota).to_owned(), limit: *limit })
             }
             Self::TooOld { requested, oldest } => {
@@ -232,6 +277,26 @@ impl From<RequestError> for Status {
             .detail()
             .map_or_else(Bytes::new, |kind| ErrorDetail { kind: Some(kind) }.encode_to_vec().into());
         Self::with_details(error.code(), error.to_string(), details)
+    }
+}
+
+fn short_name(namespace: &str) -> &str {
+    split_project_namespace(namespace).map_or(namespace, |(_, name)| name)
+}
+
+fn describe_missing(namespace: &str) -> String {
+    match split_project_namespace(namespace) {
+        Some((_, name)) => format!("the project has no namespace {name:?}"),
+        None => format!(
+            "namespace {namespace:?} does not exist; create it with: flaredb namespace create {namespace}"
+        ),
+    }
+}
+
+fn quota_fix(namespace: &str) -> &'static str {
+    match split_project_namespace(namespace) {
+        Some(_) => "resize the namespace",
+        None => "raise the quota (flaredb namespace update, up to storage.namespace_bytes_max)",
     }
 }
 

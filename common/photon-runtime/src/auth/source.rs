@@ -31,7 +31,18 @@ pub trait TokenSource: fmt::Debug + Send + Sync {
     fn project_name(&self, _id: &str) -> Option<String> {
         None
     }
+
+    /// Returns a project's limit on connections to this process, if it has one besides its fair share. It
+    /// must use in-memory data.
+    fn connections_max(&self, _project_id: &str) -> Option<usize> {
+        None
+    }
 }
+
+/// In a request's extensions: the caller's token came from the [`TokenSource`], not from the tokens file.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct StoredCredential;
 
 /// The tokens are not loaded yet: the process has just started, or the database has been unavailable since
 /// startup.

@@ -108,8 +108,11 @@ impl Dispatcher {
         }
         let principal = request.extensions().get::<Arc<Principal>>();
         let project = principal.and_then(|principal| principal.project());
-        if principal.is_some() {
-            slot.identify(project);
+        let connections_max = || self.authenticator.as_ref()?.connections_max(project?);
+        if principal.is_some() && !slot.identify_within(project, connections_max) {
+            discard(request.into_body()).await;
+            let message = "the project has reached its limit of connections to this node; reuse or close one";
+            return Err(Status::resource_exhausted(message));
         }
         let Some(rpc) = rpc else {
             return Err(self.router.fallback_protocol(&request).unknown_path(request.uri().path()));
@@ -160,7 +163,10 @@ impl Dispatcher {
         call: &Call,
     ) -> Result<(), Status> {
         if let Some(authenticator) = &self.authenticator {
-            let principal = authenticator.authenticate(request.headers(), peer)?;
+            let (principal, stored) = authenticator.authenticate(request.headers(), peer)?;
+            if let Some(stored) = stored {
+                request.extensions_mut().insert(stored);
+            }
             audited::identify(call, &principal, request.headers(), authenticator);
             request.extensions_mut().insert(principal);
             if audited::is_control_service(peer) {

@@ -74,14 +74,34 @@ impl Slots {
 impl Slot {
     /// Assigns the connection to its first caller: a project, or with `None` an operator or a service.
     pub(super) fn identify(&self, project: Option<&str>) {
-        if self.is_identified.swap(true, Ordering::Relaxed) {
-            return;
+        self.identify_within(project, || None);
+    }
+
+    /// Like [`Slot::identify`], but returns false if the project already has `limit` connections. The
+    /// connection then stays attributed to its address.
+    pub(super) fn identify_within(
+        &self,
+        project: Option<&str>,
+        limit: impl FnOnce() -> Option<usize>,
+    ) -> bool {
+        if self.is_identified.load(Ordering::Relaxed) {
+            return true;
         }
+        let limit = limit().unwrap_or(usize::MAX);
         let owner = project.map_or(Owner::Trusted, |project| Owner::Project(project.to_owned()));
         let mut table = self.slots.0.lock();
+        // Another call on this connection may have taken the lock first.
+        if self.is_identified.load(Ordering::Relaxed) {
+            return true;
+        }
+        if table.groups.get(&owner).map_or(0, BTreeMap::len) >= limit {
+            return false;
+        }
+        self.is_identified.store(true, Ordering::Relaxed);
         if let Some(evicted) = table.remove(self.id) {
             table.insert(self.id, owner, evicted);
         }
+        true
     }
 }
 

@@ -14,6 +14,8 @@ use crate::{
     batch::Batch,
     counters::{Counters, add_namespace},
     engine::META,
+    format,
+    namespace::PROJECT_ID_FLAG,
     region,
     snapshot::{self, Row},
     transaction::Transaction,
@@ -71,12 +73,13 @@ pub(super) fn remove(
 
 /// Writes rows of a saved snapshot, which passed through [`crate::Renewal`] before being proposed. The
 /// namespaces are staged and become visible with the last chunk. Among concurrent restores, only the most
-/// recently started one continues.
+/// recently started one continues. The namespaces of projects may stay if the snapshot has none.
 pub(super) fn restore(transaction: &mut Transaction<'_>, restore: &RestoreRecords) -> CommandResult {
     let region = transaction.region;
     let tracks_owner = transaction.format() >= 2;
+    let keeps_projects = transaction.format() >= format::PROJECTS;
     let batch = &mut transaction.batch;
-    if batch.table.len() > 0 {
+    if batch.table.iter().any(|info| !keeps_projects || info.project().is_none()) {
         return Err(rejection(Reason::NotEmpty, "the cluster already has namespaces"));
     }
     if tracks_owner && !restore.first {
@@ -92,6 +95,12 @@ pub(super) fn restore(transaction: &mut Transaction<'_>, restore: &RestoreRecord
         snapshot::rows(&restore.rows).collect::<Result<_, _>>().map_err(malformed_snapshot)?;
     let already_staged = if restore.first { BTreeMap::new() } else { staged_namespaces(batch, region)? };
     let declared = declared_namespaces(region, &rows)?;
+    if batch.table.len() > 0 && declared.keys().any(|id| id.0 >= PROJECT_ID_FLAG) {
+        return Err(rejection(
+            Reason::NotEmpty,
+            "the cluster and the snapshot both have namespaces of projects",
+        ));
+    }
     let is_declared = |id: &NamespaceId| already_staged.contains_key(id) || declared.contains_key(id);
     let mut data_rows = rows.iter().filter(|row| row.family != META);
     if !data_rows.all(|row| row_namespace(row).as_ref().is_some_and(is_declared)) {

@@ -125,7 +125,7 @@ fn check_compares<'a>(
     for compare in compares {
         // Format 1 has no prefix compares and treats them as record compares.
         let conflict = match compare.nothing_under.is_empty() || format < 2 {
-            true => compare_record(batch, info, compare, &mut compared)?,
+            true => compare_record(batch, info, compare, &mut compared, bytes <= CONFLICT_BYTES_MAX)?,
             false => compare_prefix(batch, info, &compare.nothing_under)?,
         };
         if let Some(mut conflict) = conflict {
@@ -144,6 +144,7 @@ fn compare_record<'a>(
     info: &NamespaceInfo,
     compare: &'a Compare,
     compared: &mut ComparedRecords<'a>,
+    reports_value: bool,
 ) -> Result<Option<Conflict>, CommandError> {
     check_key_prefix(info, &compare.key)?;
     let current = batch.current(info.id, &compare.key)?;
@@ -152,7 +153,8 @@ fn compare_record<'a>(
         compared.insert(&compare.key, current);
         return Ok(None);
     }
-    let value = current.map(|current| batch.value(info.id, &compare.key, current)).transpose()?;
+    let reported = current.filter(|_| reports_value);
+    let value = reported.map(|current| batch.value(info.id, &compare.key, current)).transpose()?;
     let key = compare.key.clone();
     let expected = compare.version;
     Ok(Some(Conflict { key, expected, actual, actual_value: value.unwrap_or_default() }))

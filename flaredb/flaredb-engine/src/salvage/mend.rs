@@ -15,7 +15,9 @@ use crate::{
     codec::take_u64,
     counters::Counters,
     engine::{CAS, HIST, IDS, META, RAW},
-    format, keys, raw, region,
+    format, keys,
+    namespace::PROJECT_ID_FLAG,
+    raw, region,
 };
 
 const BATCH_ROWS: usize = 10_000;
@@ -132,6 +134,8 @@ fn add_lost_namespaces(
             let key = |row| user_key(family, id, row).unwrap_or_default();
             let is_unused = |name: &str| namespaces.values().all(|info| info.name != name);
             let naming = (source.naming)(&key(&first), &key(&last)).filter(|(name, _)| is_unused(name));
+            // A project chooses its keys, so they must not give it the name of a system namespace.
+            let naming = naming.filter(|_| id.0 < PROJECT_ID_FLAG);
             let (name, key_prefix) = naming.unwrap_or_else(|| (format!("recovered-{}", id.0), Bytes::new()));
             namespaces.insert(id, NamespaceInfo { id, mode, key_prefix, ..NamespaceInfo::empty(name) });
         }
@@ -154,7 +158,7 @@ fn mend_catalog(engine: &Engine, region: RegionId, namespaces: &Namespaces) -> R
     let stored = engine.db.get_cf(meta, region::counters_key(region))?;
     let stored = stored.map(|row| Counters::decode(&row)).transpose()?;
     let mut counters = stored.unwrap_or_else(|| Counters { last_id: 0, revision: 0, restore_id: Vec::new() });
-    counters.last_id = namespaces.keys().map(|id| id.0).fold(counters.last_id, u32::max);
+    counters.last_id = namespaces.keys().map(|id| id.0 & !PROJECT_ID_FLAG).fold(counters.last_id, u32::max);
     batch.put_cf(meta, region::counters_key(region), counters.encode());
     engine.write(batch)
 }

@@ -2,38 +2,14 @@
 
 use std::process::ExitCode;
 
-use flaredb_client::Error;
+use flaredb_client::{Error, commands, snapshot_file::ArchiveError};
 use flaredb_node::salvage::Incomplete;
 use photon_runtime::operator::{ConnectionTargetError, Exit, connection_hint};
 pub(crate) use photon_runtime::operator::{Misuse, usage};
 
-use super::archive::ArchiveError;
-
 /// A failure that the CLI detects itself, as opposed to an error from the server.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    #[error("there is no record {key:?} in namespace {namespace:?}")]
-    NoRecord {
-        namespace: String,
-        /// The key as given on the command line.
-        key: String,
-    },
-    /// The namespace does not exist, but one with a similar name does.
-    #[error("namespace {name:?} does not exist; did you mean {near:?}?")]
-    NoNamespace {
-        name: String,
-        /// The similar existing name.
-        near: String,
-    },
-    /// The record's version differs from `--if-version`.
-    #[error("{key:?} is at version {found}, not {expected}; nothing was changed")]
-    Conflict {
-        /// The key as given on the command line.
-        key: String,
-        expected: u64,
-        /// The actual version, or 0 if the record does not exist.
-        found: u64,
-    },
     /// `doctor` found serious problems.
     #[error("{bad} of {findings} findings are bad")]
     Unhealthy { bad: usize, findings: usize },
@@ -47,13 +23,6 @@ pub(crate) enum Failure {
         endpoint: String,
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
-    },
-    /// Every compare-and-swap attempt lost to a concurrent writer.
-    #[error("{key:?} was modified concurrently in all {attempts} attempts; nothing was changed")]
-    Contended {
-        /// The key as given on the command line.
-        key: String,
-        attempts: u32,
     },
 }
 
@@ -72,11 +41,12 @@ fn exit_code(error: &anyhow::Error) -> Exit {
     }
     if let Some(failure) = find_cause::<Failure>(error) {
         return match failure {
-            Failure::NoRecord { .. } | Failure::NoNamespace { .. } => Exit::NotFound,
             Failure::Unhealthy { .. } => Exit::Failure,
             Failure::Unready { .. } | Failure::NodeUnreachable { .. } => Exit::Unavailable,
-            Failure::Conflict { .. } | Failure::Contended { .. } => Exit::Conflict,
         };
+    }
+    if let Some(failure) = find_cause::<commands::Failure>(error) {
+        return failure.exit();
     }
     find_cause::<Error>(error).map_or(Exit::Failure, |error| Exit::of(error.code()))
 }
@@ -85,13 +55,17 @@ fn next_step(error: &anyhow::Error) -> Option<&'static str> {
     if let Some(failure) = find_cause::<Failure>(error) {
         return Some(match failure {
             Failure::Unhealthy { .. } => "apply the fixes in the last column",
-            Failure::NoRecord { .. } => "list them with: flaredb scan NAMESPACE",
-            Failure::NoNamespace { .. } => "list them with: flaredb namespace list",
             Failure::Unready { .. } => "see why, and what to do: flaredb doctor",
             Failure::NodeUnreachable { .. } => {
                 "start it with an empty cluster.initial_members, then repeat this"
             }
-            Failure::Conflict { .. } | Failure::Contended { .. } => {
+        });
+    }
+    if let Some(failure) = find_cause::<commands::Failure>(error) {
+        return Some(match failure {
+            commands::Failure::NoRecord { .. } => "list them with: flaredb scan NAMESPACE",
+            commands::Failure::NoNamespace { .. } => "list them with: flaredb namespace list",
+            commands::Failure::Conflict { .. } | commands::Failure::Contended { .. } => {
                 "read it again, then decide: flaredb get NAMESPACE KEY"
             }
         });

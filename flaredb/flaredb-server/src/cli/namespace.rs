@@ -1,14 +1,13 @@
-//! `flaredb namespace`: creates, shows and deletes namespaces.
+//! `flaredb namespace`: creates, shows, updates and deletes namespaces.
 
 use clap::{Subcommand, ValueEnum};
-use flaredb_client::{Error, RdbClient};
-use flaredb_proto::v1::{self, CreateNamespaceRequest, NamespaceMode};
-use photon_runtime::operator::{NonInteractive, confirm, nearest};
+use flaredb_client::commands::describe;
+use flaredb_proto::v1::{self, CreateNamespaceRequest, NamespaceMode, UpdateNamespaceRequest};
+use photon_runtime::operator::{NonInteractive, confirm};
 use serde::Serialize;
 
 use super::{
     Options,
-    failure::Failure,
     output::{self, Row},
 };
 use crate::status::mode_name;
@@ -41,6 +40,18 @@ pub(crate) enum NamespaceCommand {
     Describe {
         /// Namespace name.
         name: String,
+    },
+    /// Change a namespace's quotas.
+    #[command(group = clap::ArgGroup::new("quota").required(true).multiple(true))]
+    Update {
+        /// Namespace name.
+        name: String,
+        /// Maximum number of records; 0: unlimited.
+        #[arg(long, group = "quota")]
+        keys_max: Option<u64>,
+        /// Maximum total size of keys and values in bytes; 0: unlimited.
+        #[arg(long, group = "quota")]
+        bytes_max: Option<u64>,
     },
     /// Delete a namespace and all its records.
     Delete {
@@ -142,6 +153,10 @@ pub(crate) async fn run(command: NamespaceCommand, options: &Options) -> anyhow:
             let namespace = describe(&client, &name).await?;
             Ok(options.output.row(&NamespaceRow::from(namespace))?)
         }
+        NamespaceCommand::Update { name, keys_max, bytes_max } => {
+            let namespace = namespaces.update(UpdateNamespaceRequest { name, keys_max, bytes_max }).await?;
+            Ok(options.output.row(&NamespaceRow::from(namespace))?)
+        }
         NamespaceCommand::Delete { name, yes } => {
             let cluster = options.connect.endpoints()?.join(", ");
             let prompt =
@@ -151,19 +166,5 @@ pub(crate) async fn run(command: NamespaceCommand, options: &Options) -> anyhow:
             output::remark(&format!("namespace {name} is deleted"));
             Ok(())
         }
-    }
-}
-
-/// Fetches a namespace. If it does not exist, the error suggests a similar name where possible.
-pub(crate) async fn describe(client: &RdbClient, name: &str) -> anyhow::Result<v1::Namespace> {
-    let not_found = match client.namespaces().describe(name).await {
-        Err(not_found @ Error::NotFound { .. }) => not_found,
-        result => return Ok(result?),
-    };
-    // If listing fails, return the original error without a suggestion.
-    let existing = client.namespaces().list().await.unwrap_or_default();
-    match nearest(name, existing.iter().map(|namespace| namespace.name.as_str())) {
-        Some(near) => Err(Failure::NoNamespace { name: name.to_owned(), near: near.to_owned() }.into()),
-        None => Err(not_found.into()),
     }
 }

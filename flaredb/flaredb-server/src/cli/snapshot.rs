@@ -16,6 +16,7 @@ use std::{
 
 use anyhow::Context as _;
 use clap::Subcommand;
+use flaredb_client::snapshot_file::{ArchiveError, Reader, Totals, Writer, payload_bytes};
 use flaredb_engine::Snapshot;
 use flaredb_node::{Mib, salvage};
 use flaredb_proto::v1::SnapshotChunk;
@@ -28,7 +29,6 @@ use serde::Serialize;
 
 use super::{
     Options,
-    archive::{ArchiveError, Reader, Totals, Writer, payload_bytes},
     output::{self, Row},
 };
 use crate::{region::FlareCommands, service::maintenance::snapshot_chunk};

@@ -1,10 +1,12 @@
 //! `KvCas` and `KvReads`: linearizable, versioned records of Strong namespaces.
 
+mod gets;
+
 use std::{pin::Pin, sync::Arc};
 
-use flaredb_engine::{Fold, NamespaceInfo, ScanPage, ScanRange};
+use flaredb_engine::{Fold, ScanPage, ScanRange};
 use flaredb_proto::{
-    limits::GET_BYTES_ENOUGH,
+    limits::SCAN_BYTES_MAX,
     v1::{
         CasCommit, CasDelete, CasDeleteRequest, CasDeleteResponse, CasPut, CasRequest, CasResponse,
         CommitRequest, CommitResponse, Conflict, GetManyRequest, GetManyResponse, GetRequest, GetResponse,
@@ -14,21 +16,24 @@ use flaredb_proto::{
     validate,
 };
 use futures::{Stream, StreamExt as _};
-use photon_runtime::{Action, Principal, principal};
+use photon_runtime::Action;
+use prost::Message as _;
 use tonic::{Request, Response, Status, Streaming};
 
+use self::gets::{get, get_many};
 use super::{
-    Api, clients::ClientKind, commits::Commits, resolve, response_size::trim_conflicts, spawn_blocking_read,
-    watch::Watch,
+    Api, caller::Caller, clients::ClientKind, commits::Commits, response_size::trim_conflicts,
+    spawn_blocking_read, watch::Watch,
 };
 use crate::{
     default_namespace::{self, PLACEHOLDER},
-    region::{Region, Route, WriteOutcome, check_not_moved},
+    region::{Region, Route, WriteOutcome},
     status::RequestError,
+    tenants::{Turn, Work, check_batch, run_detached},
 };
 
-/// How many records a call reads before it yields to other tasks. Uncached reads block on the disk.
-const READS_PER_YIELD: usize = 16;
+/// A member's page is smaller, because the node buffers it until the client reads it.
+const MEMBER_PAGE_BYTES_MAX: usize = 256 << 10;
 
 #[tonic::async_trait]
 impl KvCas for Api {
@@ -39,67 +44,85 @@ impl KvCas for Api {
         &self,
         mut request: Request<CasRequest>,
     ) -> Result<Response<CasResponse>, Status> {
-        resolve(&mut request.get_mut().namespace);
+        let caller = Caller::of(&request)?;
+        caller.resolve(&mut request.get_mut().namespace);
         let CasRequest { namespace, key, value, .. } = request.get_ref();
         let audit = self.audit_writes(&request, namespace, [(&key[..], Some(&value[..]))]);
-        let region = audit.check(self.authorize_namespace(&request, Action::Write, namespace))?;
+        let region = audit.check(self.authorize_caller(&caller, Action::Write, namespace))?;
         let client = ClientKind::from_request(&request);
         let request = request.into_inner();
         validate::cas(&request).map_err(RequestError::from)?;
+        let turn = self.tenants.admit(caller.project(), || Work::write(1, request.encoded_len())).await?;
         let route = client.route(region).await?;
+        turn.trim_history(region, route, &request.namespace).await?;
         audit.announce();
         let result = self.propose_cas_put(region, route, request).await;
+        let result = result.inspect(|response| turn.charge_response(response));
         audit.finish(result, |response| response.success).await
     }
 
     async fn get(&self, mut request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
-        resolve(&mut request.get_mut().namespace);
-        let region = self.authorize_namespace(&request, Action::Read, &request.get_ref().namespace)?;
+        let caller = Caller::of(&request)?;
+        caller.resolve(&mut request.get_mut().namespace);
+        let region = self.authorize_caller(&caller, Action::Read, &request.get_ref().namespace)?;
         let request = request.into_inner();
         validate::get(&request).map_err(RequestError::from)?;
-        Ok(Response::new(get(region, &request).await?))
+        let turn = self.tenants.admit(caller.project(), || Work::get(1)).await?;
+        let response = get(region, &request).await?;
+        turn.charge_response(&response);
+        Ok(Response::new(response))
     }
 
     async fn get_many(&self, request: Request<GetManyRequest>) -> Result<Response<GetManyResponse>, Status> {
-        let (metadata, extensions, batch) = request.into_parts();
-        let head = Request::from_parts(metadata, extensions, ());
-        Ok(Response::new(self.read_batch(principal(&head)?, batch).await?))
+        let caller = Caller::of(&request)?;
+        Ok(Response::new(self.read_batch(&caller, request.into_inner()).await?))
     }
 
     async fn scan(&self, mut request: Request<ScanRequest>) -> Result<Response<ScanResponse>, Status> {
-        resolve(&mut request.get_mut().namespace);
-        let region = self.authorize_namespace(&request, Action::Read, &request.get_ref().namespace)?;
+        let caller = Caller::of(&request)?;
+        caller.resolve(&mut request.get_mut().namespace);
+        let region = self.authorize_caller(&caller, Action::Read, &request.get_ref().namespace)?;
         let request = request.into_inner();
         validate::scan(&request).map_err(RequestError::from)?;
-        Ok(Response::new(scan(region, request).await?))
+        let turn = self.tenants.admit(caller.project(), Work::scan).await?;
+        let bytes_max = if caller.project().is_some() { MEMBER_PAGE_BYTES_MAX } else { SCAN_BYTES_MAX };
+        let page = scan(region, request, bytes_max).await?;
+        turn.charge(page.records.len() + page.folded.len(), || page.encoded_len());
+        Ok(Response::new(page))
     }
 
     async fn compare_and_delete(
         &self,
         mut request: Request<CasDeleteRequest>,
     ) -> Result<Response<CasDeleteResponse>, Status> {
-        resolve(&mut request.get_mut().namespace);
+        let caller = Caller::of(&request)?;
+        caller.resolve(&mut request.get_mut().namespace);
         let CasDeleteRequest { namespace, key, .. } = request.get_ref();
         let audit = self.audit_writes(&request, namespace, [(&key[..], None)]);
-        let region = audit.check(self.authorize_namespace(&request, Action::Write, namespace))?;
+        let region = audit.check(self.authorize_caller(&caller, Action::Write, namespace))?;
         let client = ClientKind::from_request(&request);
         let request = request.into_inner();
         validate::cas_delete(&request).map_err(RequestError::from)?;
+        let turn = self.tenants.admit(caller.project(), || Work::write(1, request.encoded_len())).await?;
         let route = client.route(region).await?;
+        turn.trim_history(region, route, &request.namespace).await?;
         audit.announce();
         let result = self.propose_cas_delete(region, route, request).await;
+        let result = result.inspect(|response| turn.charge_response(response));
         audit.finish(result, |response| response.success).await
     }
 
-    async fn commit(&self, request: Request<CommitRequest>) -> Result<Response<CommitResponse>, Status> {
-        let caller = principal(&request)?.clone();
+    async fn commit(&self, mut request: Request<CommitRequest>) -> Result<Response<CommitResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        caller.resolve(&mut request.get_mut().namespace);
         let client = self.clients.classify_commit(&request);
         let audit = self.audit_commit(&request, request.get_ref());
-        let mut request = request.into_inner();
-        let region = audit.check(self.authorize_commit(&caller, &mut request))?;
+        let request = request.into_inner();
+        let region = audit.check(self.authorize_commit(&caller, &request))?;
+        let turn = self.tenants.admit(caller.project(), || Work::batch(&request)).await?;
         let route = client.route(region).await?;
         audit.announce();
-        let result = self.commit_one(region, client, route, request).await;
+        let result = self.commit_one(region, client, route, turn, request).await;
         audit.finish(result, |response| response.success).await
     }
 
@@ -107,7 +130,7 @@ impl KvCas for Api {
         &self,
         request: Request<Streaming<CommitRequest>>,
     ) -> Result<Response<Commits>, Status> {
-        let caller = principal(&request)?.clone();
+        let caller = Caller::of(&request)?;
         let region = self.regions.first()?;
         region.check_leader().inspect_err(|_| self.clients.record_redirected_stream(&request))?;
         let client = ClientKind::from_request(&request);
@@ -115,12 +138,14 @@ impl KvCas for Api {
     }
 
     async fn watch(&self, mut request: Request<WatchRequest>) -> Result<Response<Watch>, Status> {
-        resolve(&mut request.get_mut().namespace);
+        let caller = Caller::of(&request)?;
+        caller.resolve(&mut request.get_mut().namespace);
         let region =
-            Arc::clone(self.authorize_namespace(&request, Action::Read, &request.get_ref().namespace)?);
+            Arc::clone(self.authorize_caller(&caller, Action::Read, &request.get_ref().namespace)?);
         let request = request.into_inner();
         validate::watch(&request).map_err(RequestError::from)?;
-        Ok(Response::new(self.open_watch(region, request).await?))
+        let _turn = self.tenants.admit(caller.project(), Work::events).await?;
+        Ok(Response::new(self.open_watch(region, &caller, request).await?))
     }
 }
 
@@ -132,12 +157,17 @@ impl KvReads for Api {
         &self,
         request: Request<Streaming<GetManyRequest>>,
     ) -> Result<Response<Self::GetEachStream>, Status> {
-        let call = Arc::new((self.clone(), principal(&request)?.clone()));
+        let call = Arc::new((self.clone(), Caller::of(&request)?));
         let responses = request.into_inner().then(move |batch| {
             let call = Arc::clone(&call);
             async move {
                 let (api, caller) = &*call;
-                api.read_batch(caller, batch?).await
+                if caller.project().is_none() {
+                    return api.read_batch(caller, batch?).await;
+                }
+                let api = api.clone();
+                let caller = caller.clone();
+                run_detached(Box::pin(async move { api.read_batch(&caller, batch?).await })).await?
             }
         });
         Ok(Response::new(Box::pin(responses)))
@@ -147,13 +177,16 @@ impl KvReads for Api {
 impl Api {
     async fn read_batch(
         &self,
-        caller: &Principal,
+        caller: &Caller,
         mut batch: GetManyRequest,
     ) -> Result<GetManyResponse, Status> {
-        resolve(&mut batch.namespace);
-        let region = self.authorize_principal(caller, Action::Read, &batch.namespace)?;
+        caller.resolve(&mut batch.namespace);
+        let region = self.authorize_caller(caller, Action::Read, &batch.namespace)?;
         validate::get_many(&batch).map_err(RequestError::from)?;
-        Ok(get_many(region, &batch).await?)
+        let turn = self.tenants.admit(caller.project(), || Work::get(batch.keys.len())).await?;
+        let response = get_many(region, &batch).await?;
+        turn.charge_response(&response);
+        Ok(response)
     }
 
     async fn propose_cas_put(
@@ -221,15 +254,17 @@ impl Api {
         })
     }
 
-    /// Authorizes and validates a batch, and returns its region.
+    /// Authorizes and validates a batch whose namespace is resolved, and returns its region.
     pub(super) fn authorize_commit(
         &self,
-        caller: &Principal,
-        request: &mut CommitRequest,
+        caller: &Caller,
+        request: &CommitRequest,
     ) -> Result<&Arc<Region>, Status> {
-        resolve(&mut request.namespace);
-        let region = self.authorize_principal(caller, Action::Write, &request.namespace)?;
+        let region = self.authorize_caller(caller, Action::Write, &request.namespace)?;
         validate::commit(request).map_err(RequestError::from)?;
+        if caller.project().is_some() {
+            check_batch(request)?;
+        }
         Ok(region)
     }
 
@@ -239,10 +274,13 @@ impl Api {
         region: &Region,
         client: ClientKind,
         route: Route,
+        turn: Turn,
         request: CommitRequest,
     ) -> Result<CommitResponse, Status> {
         check_format_support(region, &request)?;
+        turn.trim_history(region, route, &request.namespace).await?;
         let mut response = self.propose_batch(region, route, request).await?;
+        turn.charge_response(&response);
         if client == ClientKind::Generic {
             trim_conflicts(&mut response.conflicts);
         }
@@ -284,47 +322,7 @@ fn check_format_support(region: &Region, request: &CommitRequest) -> Result<(), 
     Ok(())
 }
 
-async fn get(region: &Region, request: &GetRequest) -> Result<GetResponse, RequestError> {
-    let namespace = region.readable_namespace(&request.namespace).await?;
-    read(region, &namespace, &request.key)
-}
-
-async fn get_many(region: &Region, request: &GetManyRequest) -> Result<GetManyResponse, RequestError> {
-    let namespace = region.readable_namespace(&request.namespace).await?;
-    let mut reads = Vec::with_capacity(request.keys.len());
-    let mut bytes = 0;
-    for keys in request.keys.chunks(READS_PER_YIELD) {
-        if !reads.is_empty() {
-            tokio::task::yield_now().await;
-            // The namespace may have moved while this task yielded.
-            check_not_moved(&region.local_namespace(&namespace.name)?)?;
-        }
-        for key in keys {
-            let response = read(region, &namespace, key)?;
-            bytes += response.value.len();
-            reads.push(response);
-            if bytes >= GET_BYTES_ENOUGH {
-                return Ok(GetManyResponse { reads });
-            }
-        }
-    }
-    Ok(GetManyResponse { reads })
-}
-
-/// Reads a key from the local replica. The caller must have waited for a read index.
-fn read(region: &Region, namespace: &NamespaceInfo, key: &[u8]) -> Result<GetResponse, RequestError> {
-    if namespace.id == PLACEHOLDER {
-        return Ok(GetResponse { revision: namespace.revision, ..GetResponse::default() });
-    }
-    let result = region.state.get(namespace.id, key);
-    let (record, revision) = result.map_err(|error| RequestError::from_read_error(&namespace.name, error))?;
-    Ok(match record {
-        None => GetResponse { revision, ..GetResponse::default() },
-        Some(record) => GetResponse { found: true, value: record.value, version: record.version, revision },
-    })
-}
-
-async fn scan(region: &Region, request: ScanRequest) -> Result<ScanResponse, RequestError> {
+async fn scan(region: &Region, request: ScanRequest, bytes_max: usize) -> Result<ScanResponse, RequestError> {
     let namespace = match request.moving {
         true => region.strong_namespace(&request.namespace).await?,
         false => region.readable_namespace(&request.namespace).await?,
@@ -334,7 +332,7 @@ async fn scan(region: &Region, request: ScanRequest) -> Result<ScanResponse, Req
     }
     let state = region.state.clone();
     let folds = request.fold.is_some();
-    let read = move || state.scan(namespace.id, scan_range(request));
+    let read = move || state.scan(namespace.id, ScanRange { bytes_max, ..scan_range(request) });
     let page = spawn_blocking_read(&namespace.name, read).await?;
     Ok(ScanResponse { folds, ..scan_response(page) })
 }

@@ -13,12 +13,14 @@ use flaredb_proto::v1::{
     CommitFailure, CommitOutcome, CommitRequest, CommitResponse, ErrorDetail, commit_outcome::Outcome,
 };
 use futures::{Stream, StreamExt as _};
-use photon_runtime::Principal;
 use prost::Message as _;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Api, clients::ClientKind};
-use crate::region::Route;
+use super::{Api, caller::Caller, clients::ClientKind};
+use crate::{
+    region::Route,
+    tenants::{Work, run_detached},
+};
 
 /// The maximum number of in-flight batches per stream.
 const IN_FLIGHT_MAX: usize = 64;
@@ -29,7 +31,7 @@ pub(crate) type Commits = Pin<Box<dyn Stream<Item = Result<CommitOutcome, Status
 /// The parts of a `CommitEach` call that its batches share.
 struct StreamCall {
     api: Api,
-    caller: Principal,
+    caller: Caller,
     client: ClientKind,
     head: Request<()>,
 }
@@ -38,7 +40,7 @@ impl Api {
     /// Commits incoming batches until the client closes the stream or this node shuts down.
     pub(super) fn open_commits(
         &self,
-        caller: Principal,
+        caller: Caller,
         client: ClientKind,
         request: Request<Streaming<CommitRequest>>,
     ) -> Commits {
@@ -48,7 +50,14 @@ impl Api {
         let shutdown = self.stop.clone().cancelled_owned();
         let commit = move |request: Result<CommitRequest, Status>| {
             let call = Arc::clone(&call);
-            async move { Ok(outcome(call.commit(request?).await)) }
+            async move {
+                let request = request?;
+                let result = match call.caller.project().is_some() {
+                    true => run_detached(Box::pin(async move { call.commit(request).await })).await?,
+                    false => call.commit(request).await,
+                };
+                Ok(outcome(result))
+            }
         };
         Box::pin(requests.take_until(shutdown).map(commit).buffered(IN_FLIGHT_MAX))
     }
@@ -57,10 +66,12 @@ impl Api {
 impl StreamCall {
     /// A stream's batches are never forwarded: its client must learn that the leader has changed.
     async fn commit(&self, mut request: CommitRequest) -> Result<CommitResponse, Status> {
+        self.caller.resolve(&mut request.namespace);
         let audit = self.api.audit_commit(&self.head, &request);
-        let region = audit.check(self.api.authorize_commit(&self.caller, &mut request))?;
+        let region = audit.check(self.api.authorize_commit(&self.caller, &request))?;
+        let turn = self.api.tenants.admit(self.caller.project(), || Work::batch(&request)).await?;
         audit.announce();
-        let result = self.api.commit_one(region, self.client, Route::Local, request).await;
+        let result = self.api.commit_one(region, self.client, Route::Local, turn, request).await;
         audit.finish(result, |response| response.success).await.map(Response::into_inner)
     }
 }

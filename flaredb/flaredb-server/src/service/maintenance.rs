@@ -7,6 +7,8 @@
 //! anything is written. Restored data becomes visible with the last chunk, so a failed restore exposes
 //! nothing and can be restarted. Starting a restore aborts any that is still in progress.
 //!
+//! The namespaces of projects are an exception: if the snapshot has none, they stay and keep serving.
+//!
 //! Clients may hold revisions that are newer than the backup. [`Renewal`] invalidates them: the restored
 //! cluster continues above every revision that the old cluster could have issued.
 
@@ -14,6 +16,7 @@ use std::pin::Pin;
 
 use flaredb_client::idempotency_id;
 use flaredb_engine::{Chunk, EngineError, Renewal, Snapshot};
+use flaredb_node::reads;
 use flaredb_proto::v1::{
     ExamineRequest, ExamineResponse, RestoreRecords, RestoreSnapshotResponse, SaveSnapshotRequest,
     SnapshotChunk, StateHashRequest, StateHashResponse, flare_request::Command, flare_response::Outcome,
@@ -42,7 +45,8 @@ impl Maintenance for Api {
         let region = self.authorize_cluster(&request, Action::Admin)?;
         self.quarantine.check().map_err(RequestError::from)?;
         region.read_index().await?;
-        let snapshot = region.state.snapshot().map_err(|error| RequestError::from_read_error("", error))?;
+        let snapshot = reads::lookup(|| region.state.snapshot()).await;
+        let snapshot = snapshot.map_err(|error| RequestError::from_read_error("", error))?;
         let start = SaveState { snapshot, cursor: Some(Vec::new()), sequence: 0 };
         Ok(Response::new(Box::pin(stream::try_unfold(start, next_chunk))))
     }
@@ -53,11 +57,11 @@ impl Maintenance for Api {
     ) -> Result<Response<RestoreSnapshotResponse>, Status> {
         let region = self.authorize_cluster(&request, Action::Admin)?;
         region.read_index().await?;
-        if !region.state.namespaces().is_empty() {
+        if region.state.namespaces().iter().any(|namespace| namespace.project().is_none()) {
             return Err(not_empty_error().into());
         }
-        let last_revision =
-            region.state.last_revision().map_err(|error| RequestError::from_read_error("", error))?;
+        let last_revision = reads::lookup(|| region.state.last_revision()).await;
+        let last_revision = last_revision.map_err(|error| RequestError::from_read_error("", error))?;
         let renewal = Renewal::new(last_revision, region.state.format(), self.clock.corrected_wall_ms());
         Ok(Response::new(restore(region, renewal, request.into_inner()).await?))
     }

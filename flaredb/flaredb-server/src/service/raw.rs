@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flaredb_engine::NamespaceInfo;
+use flaredb_node::reads;
 use flaredb_proto::{
     v1::{
         KvDelete, KvPut, NamespaceMode, RawDeleteRequest, RawDeleteResponse, RawGetRequest, RawGetResponse,
@@ -22,7 +23,7 @@ use photon_runtime::Action;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Request, Response, Status};
 
-use super::{Api, clients::ClientKind, resolve, spawn_blocking_read};
+use super::{Api, caller::Caller, clients::ClientKind, spawn_blocking_read};
 use crate::{
     clock,
     region::{self, Region, Route, WriteOutcome, check_mode},
@@ -40,13 +41,13 @@ const SESSION_TIMEOUT: Duration = Duration::from_millis(100);
 #[tonic::async_trait]
 impl KvRaw for Api {
     async fn raw_put(&self, mut request: Request<RawPutRequest>) -> Result<Response<RawPutResponse>, Status> {
-        resolve(&mut request.get_mut().namespace);
+        Caller::of(&request)?.resolve(&mut request.get_mut().namespace);
         let region = self.authorize_namespace(&request, Action::Write, &request.get_ref().namespace)?;
         let client = ClientKind::from_request(&request);
         let request = request.into_inner();
         validate::raw_put(&request).map_err(RequestError::from)?;
         let route = client.route(region).await?;
-        let ts = self.write_timestamp(region, &request.namespace, &request.key, request.ts)?;
+        let ts = self.write_timestamp(region, &request.namespace, &request.key, request.ts).await?;
         let command = |namespace_id| {
             Command::KvPut(KvPut {
                 namespace_id,
@@ -61,14 +62,14 @@ impl KvRaw for Api {
     }
 
     async fn raw_get(&self, mut request: Request<RawGetRequest>) -> Result<Response<RawGetResponse>, Status> {
-        resolve(&mut request.get_mut().namespace);
+        Caller::of(&request)?.resolve(&mut request.get_mut().namespace);
         let region = self.authorize_namespace(&request, Action::Read, &request.get_ref().namespace)?;
         let request = request.into_inner();
         validate::raw_get(&request).map_err(RequestError::from)?;
         let namespace = eventual_namespace(region, &request.namespace, &request.session_token).await?;
         check_lag(region, request.max_lag_ms).await?;
         let session_before_read = region.session();
-        let result = region.state.raw_get(namespace.id, &request.key);
+        let result = reads::lookup(|| region.state.raw_get(namespace.id, &request.key)).await;
         let record = result.map_err(|error| RequestError::from_read_error(&namespace.name, error))?;
         let staleness = Some(staleness(region, session_before_read));
         Ok(Response::new(match record {
@@ -81,7 +82,7 @@ impl KvRaw for Api {
         &self,
         mut request: Request<RawScanRequest>,
     ) -> Result<Response<RawScanResponse>, Status> {
-        resolve(&mut request.get_mut().namespace);
+        Caller::of(&request)?.resolve(&mut request.get_mut().namespace);
         let region = self.authorize_namespace(&request, Action::Read, &request.get_ref().namespace)?;
         let request = request.into_inner();
         validate::raw_scan(&request).map_err(RequestError::from)?;
@@ -92,13 +93,13 @@ impl KvRaw for Api {
         &self,
         mut request: Request<RawDeleteRequest>,
     ) -> Result<Response<RawDeleteResponse>, Status> {
-        resolve(&mut request.get_mut().namespace);
+        Caller::of(&request)?.resolve(&mut request.get_mut().namespace);
         let region = self.authorize_namespace(&request, Action::Write, &request.get_ref().namespace)?;
         let client = ClientKind::from_request(&request);
         let request = request.into_inner();
         validate::raw_delete(&request).map_err(RequestError::from)?;
         let route = client.route(region).await?;
-        let ts = self.write_timestamp(region, &request.namespace, &request.key, request.ts)?;
+        let ts = self.write_timestamp(region, &request.namespace, &request.key, request.ts).await?;
         let command = |namespace_id| {
             Command::KvDelete(KvDelete { namespace_id, key: request.key.clone(), ts, origin: request.origin })
         };
@@ -110,18 +111,19 @@ impl KvRaw for Api {
 impl Api {
     /// Returns the caller's timestamp or, if that is 0, one from this node's clock that is newer than the
     /// stored record.
-    fn write_timestamp(
+    async fn write_timestamp(
         &self,
         region: &Region,
         namespace: &str,
         key: &[u8],
         ts: u64,
     ) -> Result<u64, RequestError> {
-        let ts_min = region.state.namespace(namespace).map_or(0, |info| {
+        let mut ts_min = 0;
+        if let Some(info) = region.state.namespace(namespace) {
             // A read error can be ignored: a replica that cannot read is not the leader and writes nothing.
-            let current_ts = region.state.raw_ts(info.id, key).unwrap_or_default();
-            info.oldest_ts.max(current_ts.saturating_add(1))
-        });
+            let current_ts = reads::lookup(|| region.state.raw_ts(info.id, key)).await.unwrap_or_default();
+            ts_min = info.oldest_ts.max(current_ts.saturating_add(1));
+        }
         self.clock.timestamp_for_write(ts, ts_min).map_err(|error| {
             RequestError::invalid("ts", error.to_string(), "a timestamp of a correct clock, or 0")
         })

@@ -17,7 +17,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use flaredb_engine::{EventLimits, NamespaceId, PrefixSubscription, RevisionEvents};
+use flaredb_engine::{EventBatch, EventLimits, NamespaceId, PrefixSubscription, ReadError, RevisionEvents};
 use flaredb_node::GaugeGuard;
 use flaredb_proto::v1::{NamespaceMode, WatchEvent, WatchRequest, WatchResponse, r#move::State};
 use futures::{Stream, StreamExt as _, stream};
@@ -28,11 +28,12 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::{Api, response_size::split_revision, spawn_blocking_read};
+use super::{Api, caller::Caller, response_size::split_revision, spawn_blocking_read};
 use crate::{
     default_namespace::PLACEHOLDER,
     region::{self, Region},
     status::RequestError,
+    tenants::{ProjectWatch, run_detached},
 };
 
 /// After this long without leader contact, a replica fails its watches so that clients switch to another
@@ -45,6 +46,8 @@ const REPEATED_PROGRESS_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The limits of a single history read.
 const BATCH_LIMITS: EventLimits = EventLimits { revisions_max: 256, bytes_max: 1 << 20 };
+/// Smaller reads let the watches of a project take turns with its other requests.
+const MEMBER_BATCH_LIMITS: EventLimits = EventLimits { revisions_max: 64, bytes_max: 64 << 10 };
 
 /// The stream of one watch.
 pub(crate) struct Watch(Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>);
@@ -62,8 +65,10 @@ impl Api {
     pub(super) async fn open_watch(
         &self,
         region: Arc<Region>,
+        caller: &Caller,
         request: WatchRequest,
     ) -> Result<Watch, RequestError> {
+        let project = caller.project().map(|project| self.tenants.open_watch(project)).transpose()?;
         let permit = self.watches.enter_owned()?;
         let requested_at = Instant::now();
         let namespace = region.strong_namespace(&request.namespace).await?;
@@ -102,6 +107,7 @@ impl Api {
             stop: self.stop.clone(),
             _gauge_guard: region.metrics.watcher(),
             _permit: permit,
+            project: project.map(Arc::new),
             region,
         };
         Ok(Watch(Box::pin(stream::unfold(Some(watcher), step).fuse())))
@@ -147,6 +153,8 @@ struct Watcher {
     /// The revision and time of the last progress notification.
     last_progress: Option<(u64, Instant)>,
     stop: CancellationToken,
+    /// Set if a member opened the watch.
+    project: Option<Arc<ProjectWatch>>,
     _permit: OwnedSemaphorePermit,
     _gauge_guard: GaugeGuard,
 }
@@ -161,6 +169,9 @@ impl Watcher {
                     self.ready.push_front(rest);
                 }
                 return Ok(response);
+            }
+            if let Some(project) = &self.project {
+                project.check()?;
             }
             if self.namespace == PLACEHOLDER {
                 self.wait().await?;
@@ -206,8 +217,11 @@ impl Watcher {
         let namespace = self.namespace;
         let prefix = self.prefix.clone();
         let from = self.next;
-        let read = move || state.events(namespace, &prefix, from, BATCH_LIMITS);
-        let batch = spawn_blocking_read(&self.name, read).await?;
+        let read = move |limits| state.events(namespace, &prefix, from, limits);
+        let batch = match self.project.clone() {
+            None => spawn_blocking_read(&self.name, move || read(BATCH_LIMITS)).await?,
+            Some(project) => run_detached(Box::pin(read_in_turn(project, self.name.clone(), read))).await??,
+        };
         let advanced = batch.next > self.next;
         self.next = self.next.max(batch.next);
         self.ready.extend(batch.revisions.into_iter().map(response));
@@ -249,6 +263,19 @@ impl Watcher {
             "this node has had no leader for {seconds} s; watch at another one"
         ))
     }
+}
+
+async fn read_in_turn(
+    project: Arc<ProjectWatch>,
+    name: String,
+    read: impl FnOnce(EventLimits) -> Result<EventBatch, ReadError> + Send + 'static,
+) -> Result<EventBatch, RequestError> {
+    let turn = project.turn().await?;
+    let batch = spawn_blocking_read(&name, move || read(MEMBER_BATCH_LIMITS)).await?;
+    let events = || batch.revisions.iter().flat_map(|revision| &revision.events);
+    let bytes = || events().map(|event| event.key.len() + event.value.as_ref().map_or(0, Bytes::len)).sum();
+    turn.charge(events().count(), bytes);
+    Ok(batch)
 }
 
 fn response(revision: RevisionEvents) -> WatchResponse {

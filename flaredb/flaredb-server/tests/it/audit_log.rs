@@ -21,7 +21,7 @@ async fn stream_project(node: &RunningNode, credentials: &ClientTls, name: &str)
     matches!(outcomes.message().await.unwrap().unwrap().outcome, Some(commit_outcome::Outcome::Answer(_)))
 }
 
-fn entries(cloud: &Cloud) -> Vec<Entry> {
+pub(crate) fn entries(cloud: &Cloud) -> Vec<Entry> {
     let files = fs::read_dir(cloud.path("node1").join(SPOOL_DIR)).into_iter().flatten();
     let text: String = files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
     text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()

@@ -95,10 +95,14 @@ impl Cloud {
     }
 
     pub(crate) fn client_for_endpoints(&self, endpoints: Vec<String>) -> RdbClient {
+        self.client_with_token(endpoints, &self.admin)
+    }
+
+    pub(crate) fn client_with_token(&self, endpoints: Vec<String>, token: &Token) -> RdbClient {
         let config = ClientConfig {
             endpoints,
             tls: Some(Tls { ca: self.ca.cert_pem.clone().into(), identity: None }),
-            token: Some(self.admin.expose().to_owned()),
+            token: Some(token.expose().to_owned()),
             ..ClientConfig::default()
         };
         RdbClient::new(config).unwrap()

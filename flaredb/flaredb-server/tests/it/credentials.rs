@@ -12,7 +12,7 @@ use tonic_prost::ProstCodec;
 
 use crate::cloud::{Caller, Cloud, create_namespace};
 
-fn every_rpc() -> Vec<RpcPath> {
+pub(crate) fn every_rpc() -> Vec<RpcPath> {
     let sets = [
         flaredb_proto::FILE_DESCRIPTOR_SET,
         flaredb_raft::FILE_DESCRIPTOR_SET,
@@ -25,11 +25,19 @@ fn every_rpc() -> Vec<RpcPath> {
 
 /// Calls an RPC with an empty message.
 async fn call(caller: &Caller, rpc: &RpcPath) -> Status {
+    call_with(caller, rpc, ()).await
+}
+
+pub(crate) async fn call_with<T: prost::Message + 'static>(
+    caller: &Caller,
+    rpc: &RpcPath,
+    message: T,
+) -> Status {
     let mut grpc = Grpc::new(caller.clone());
     grpc.ready().await.unwrap();
     let path = PathAndQuery::try_from(rpc.path()).unwrap();
-    let codec = ProstCodec::<(), ()>::default();
-    match grpc.server_streaming(Request::new(()), path, codec).await {
+    let codec = ProstCodec::<T, ()>::default();
+    match grpc.server_streaming(Request::new(message), path, codec).await {
         Ok(response) => response.into_inner().message().await.err().unwrap_or_else(|| Status::ok("answered")),
         Err(status) => status,
     }

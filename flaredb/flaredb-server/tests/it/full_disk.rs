@@ -12,7 +12,8 @@ use std::{
 
 use flaredb_client::{Error, RdbClient, Swap};
 use flaredb_proto::v1::{
-    CasRequest, CommitRequest, NamespaceMode, Write, kv_cas_client::KvCasClient, write::Op,
+    CasRequest, CommitRequest, NamespaceMode, SetProjectBudgetRequest, Write, kv_cas_client::KvCasClient,
+    write::Op,
 };
 use photon_testkit::disk::Disk;
 use tokio::task::JoinSet;
@@ -424,4 +425,26 @@ async fn follower_with_full_disk_reports_lag() {
     for node in nodes {
         node.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
+async fn projects_stop_before_system_namespaces() {
+    let cloud = Cloud::new();
+    let disk = Disk::of_mib(200);
+    let node = start(&cloud, &disk, 1, &[free_address()], 16 << 20).await;
+    wait_until_ready(&node).await;
+    let client = cloud.client([&node]);
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
+    let budget = SetProjectBudgetRequest { bytes_max: Some(1 << 30), ..Default::default() };
+    client.projects().set_budget(budget).await.unwrap();
+    let carts = client.projects().create("", "carts", 1 << 30).await.unwrap().full_name;
+    client.cas_put(&carts, "k", "v", 0).await.unwrap();
+
+    disk.fill_except(64 << 20);
+
+    assert!(matches!(client.cas_put(&carts, "k", "w", 1).await, Err(Error::NoSpace { .. })));
+    put(&client, "system").await.unwrap();
+    assert_eq!(client.cas_delete(&carts, "k", 1).await.unwrap(), Swap::Done(2));
+    node.stop().await;
 }

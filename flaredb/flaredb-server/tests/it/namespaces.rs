@@ -5,12 +5,13 @@ use flaredb_proto::{
     limits::VALUE_BYTES_MAX,
     v1::{
         CasRequest, CreateNamespaceRequest, GetRequest, NamespaceMode, RawGetRequest, RawPutRequest,
-        kv_cas_client::KvCasClient, kv_raw_client::KvRawClient,
+        UpdateNamespaceRequest, kv_cas_client::KvCasClient, kv_raw_client::KvRawClient,
+        namespace_quotas_client::NamespaceQuotasClient,
     },
 };
 use tonic::Code;
 
-use crate::cloud::{Cloud, create_namespace, namespace_names};
+use crate::cloud::{Cloud, create_namespace, free_address, namespace_names, wait_for};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn namespace_create_list_describe_delete() {
@@ -114,4 +115,36 @@ async fn size_prefix_and_quota_violations_change_nothing() {
     assert!(matches!(over_quota, Err(Error::NoSpace { limit: 1, .. })), "{over_quota:?}");
     assert_eq!(client.namespaces().describe("own").await.unwrap().revision, 1);
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn update_waits_for_all_members_and_changes_quotas() {
+    let cloud = Cloud::new();
+    let members = [(); 3].map(|()| free_address());
+    let mut nodes = Vec::new();
+    for (id, address) in (1..=2).zip(members) {
+        nodes.push(cloud.start(cloud.config(id, address, &members)).await.unwrap());
+    }
+    let client = cloud.client(&nodes);
+    wait_for("two nodes serve", async || client.namespaces().list().await.ok()).await;
+    create_namespace(&client, "flashdns", NamespaceMode::Strong).await;
+    let update =
+        |keys_max, bytes_max| UpdateNamespaceRequest { name: "flashdns".to_owned(), keys_max, bytes_max };
+    for (credentials, message) in [(cloud.operator(), "are upgraded"), (cloud.service("flashdns"), "may not")]
+    {
+        let mut quotas = NamespaceQuotasClient::new(nodes[0].caller(&credentials).await);
+        let status = quotas.update_namespace(update(Some(1), None)).await.unwrap_err();
+        assert!(status.message().contains(message), "{status}");
+    }
+
+    nodes.push(cloud.start(cloud.config(3, members[2], &members)).await.unwrap());
+    client.namespaces().update(update(Some(1), Some(100))).await.unwrap();
+
+    client.create("flashdns", "a", "v").await.unwrap();
+    assert!(matches!(client.create("flashdns", "b", "v").await, Err(Error::NoSpace { limit: 1, .. })));
+    assert_eq!(client.namespaces().update(update(Some(0), None)).await.unwrap().bytes_max, 100);
+    client.create("flashdns", "b", "v").await.unwrap();
+    for node in nodes {
+        node.stop().await;
+    }
 }

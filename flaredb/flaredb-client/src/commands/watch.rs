@@ -1,21 +1,18 @@
-//! `flaredb watch`: prints changes as they happen.
+//! `watch`: prints changes as they happen.
 
 use bytes::Bytes;
 use clap::Args;
 use futures::TryStreamExt as _;
+use photon_runtime::output::Row;
 use serde::Serialize;
 
-use super::{
-    Options,
-    data::parse_bytes_arg,
-    output::{self, Row},
-};
+use super::{Environment, data::parse_bytes_arg, format_bytes};
 
 /// Stream changes until interrupted with Ctrl-C.
 #[derive(Debug, Args)]
-pub(crate) struct Watch {
+pub struct Watch {
     /// Namespace name.
-    namespace: String,
+    pub(super) namespace: String,
     /// Filter by key prefix. For binary data, use base64:...
     #[arg(long, default_value = "")]
     prefix: String,
@@ -56,22 +53,22 @@ fn event_row(revision: u64, key: &[u8], value: Option<Bytes>, previous_version: 
     EventRow {
         revision,
         kind,
-        key: output::format_bytes(key),
+        key: format_bytes(key),
         previous_version,
-        value: value.map(|value| output::format_bytes(&value)),
+        value: value.map(|value| format_bytes(&value)),
     }
 }
 
 impl Watch {
-    pub(crate) async fn run(self, options: &Options) -> anyhow::Result<()> {
+    pub(super) async fn run(self, environment: Environment<'_>) -> anyhow::Result<()> {
         let prefix = parse_bytes_arg("prefix", &self.prefix)?;
-        let client = options.connect.client().await?;
+        let client = environment.client.await?;
         let mut revisions = client.watch(&self.namespace, prefix, self.from).await?;
         let mut event_count = 0;
         while let Some(revision) = revisions.try_next().await? {
             for event in revision.events {
                 let change = event_row(revision.revision, &event.key, event.value, event.previous_version);
-                options.output.item(&change)?;
+                environment.output.item(&change)?;
                 event_count += 1;
                 if event_count == self.count {
                     return Ok(());

@@ -1,4 +1,4 @@
-//! `flaredb get`, `put`, `delete` and `scan`, for both Strong and Eventual namespaces.
+//! `get`, `put`, `delete` and `scan`, for both Strong and Eventual namespaces.
 //!
 //! A Strong write without `--if-version` reads the current version and then does a compare-and-swap. On a
 //! conflict it retries a few times, so it never overwrites a version that it has not read.
@@ -8,26 +8,25 @@ use std::io::{IsTerminal as _, Read as _};
 use anyhow::Context as _;
 use bytes::Bytes;
 use clap::Args;
-use flaredb_client::{RdbClient, Swap};
 use flaredb_proto::{limits, v1::NamespaceMode};
 use futures::{StreamExt as _, TryStreamExt as _};
-use serde::Serialize;
-
-use super::{
-    Options,
-    failure::{Failure, Misuse},
-    namespace::describe,
+use photon_runtime::{
+    operator::Misuse,
     output::{self, Row},
 };
+use serde::Serialize;
+
+use super::{Environment, Failure, describe, format_bytes, parse_bytes};
+use crate::{RdbClient, Swap};
 
 /// Compare-and-swap attempts for a write without `--if-version`.
 const CAS_ATTEMPTS_MAX: u32 = 5;
 
 /// Read one record.
 #[derive(Debug, Args)]
-pub(crate) struct Get {
+pub struct Get {
     /// Namespace name.
-    namespace: String,
+    pub(super) namespace: String,
     /// Key. For binary data, use base64:...
     key: String,
     /// Print only the raw value.
@@ -37,9 +36,9 @@ pub(crate) struct Get {
 
 /// Write one record.
 #[derive(Debug, Args)]
-pub(crate) struct Put {
+pub struct Put {
     /// Namespace name.
-    namespace: String,
+    pub(super) namespace: String,
     /// Key. For binary data, use base64:...
     key: String,
     /// Value; - reads stdin. For binary data, use base64:...
@@ -51,9 +50,9 @@ pub(crate) struct Put {
 
 /// Delete one record.
 #[derive(Debug, Args)]
-pub(crate) struct Delete {
+pub struct Delete {
     /// Namespace name.
-    namespace: String,
+    pub(super) namespace: String,
     /// Key. For binary data, use base64:...
     key: String,
     /// Only if the record is at this version.
@@ -63,9 +62,9 @@ pub(crate) struct Delete {
 
 /// Read a range of records in key order.
 #[derive(Debug, Args)]
-pub(crate) struct Scan {
+pub struct Scan {
     /// Namespace name.
-    namespace: String,
+    pub(super) namespace: String,
     /// Filter by key prefix. For binary data, use base64:...
     #[arg(long, default_value = "")]
     prefix: String,
@@ -95,19 +94,19 @@ impl Row for RecordRow {
 }
 
 impl Get {
-    pub(crate) async fn run(self, options: &Options) -> anyhow::Result<()> {
+    pub(super) async fn run(self, environment: Environment<'_>) -> anyhow::Result<()> {
         let key = parse_bytes_arg("key", &self.key)?;
-        let client = options.connect.client().await?;
+        let client = environment.client.await?;
         let record = read(&client, &self.namespace, key).await?;
         let not_found = || Failure::NoRecord { namespace: self.namespace.clone(), key: self.key.clone() };
         let (value, version) = record.ok_or_else(not_found)?;
         if self.raw {
             return Ok(output::bytes(&value)?);
         }
-        Ok(options.output.row(&RecordRow {
+        Ok(environment.output.row(&RecordRow {
             key: self.key,
             version,
-            value: Some(output::format_bytes(&value)),
+            value: Some(format_bytes(&value)),
         })?)
     }
 }
@@ -127,21 +126,21 @@ async fn mode(client: &RdbClient, namespace: &str) -> anyhow::Result<NamespaceMo
 }
 
 impl Put {
-    pub(crate) async fn run(self, options: &Options) -> anyhow::Result<()> {
+    pub(super) async fn run(self, environment: Environment<'_>) -> anyhow::Result<()> {
         let key = parse_bytes_arg("key", &self.key)?;
         let value = self.value()?;
-        let client = options.connect.client().await?;
+        let client = environment.client.await?;
         if mode(&client, &self.namespace).await? == NamespaceMode::Eventual {
             reject_if_version(self.if_version)?;
             let response = client.raw_put(&self.namespace, key, value).await?;
-            return Ok(options.output.row(&RecordRow {
+            return Ok(environment.output.row(&RecordRow {
                 key: self.key,
                 version: response.ts,
                 value: None,
             })?);
         }
         let version = self.put_strong(&client, key, value).await?;
-        Ok(options.output.row(&RecordRow { key: self.key, version, value: None })?)
+        Ok(environment.output.row(&RecordRow { key: self.key, version, value: None })?)
     }
 
     async fn put_strong(&self, client: &RdbClient, key: Bytes, value: Bytes) -> anyhow::Result<u64> {
@@ -182,17 +181,16 @@ impl Put {
 }
 
 impl Delete {
-    pub(crate) async fn run(self, options: &Options) -> anyhow::Result<()> {
+    pub(super) async fn run(self, environment: Environment<'_>) -> anyhow::Result<()> {
         let key = parse_bytes_arg("key", &self.key)?;
-        let client = options.connect.client().await?;
+        let client = environment.client.await?;
         if mode(&client, &self.namespace).await? == NamespaceMode::Eventual {
             reject_if_version(self.if_version)?;
             client.raw_delete(&self.namespace, key).await?;
         } else {
             self.delete_strong(&client, key).await?;
         }
-        output::remark(&format!("{} is deleted", self.key));
-        Ok(())
+        Ok((environment.report)(&format!("{} is deleted", self.key))?)
     }
 
     async fn delete_strong(&self, client: &RdbClient, key: Bytes) -> anyhow::Result<u64> {
@@ -219,9 +217,9 @@ impl Delete {
 }
 
 impl Scan {
-    pub(crate) async fn run(self, options: &Options) -> anyhow::Result<()> {
+    pub(super) async fn run(self, environment: Environment<'_>) -> anyhow::Result<()> {
         let prefix = parse_bytes_arg("prefix", &self.prefix)?;
-        let client = options.connect.client().await?;
+        let client = environment.client.await?;
         let rows = match mode(&client, &self.namespace).await? {
             NamespaceMode::Eventual => self.scan_eventual(&client, prefix).await?,
             _ => self.scan_strong(&client, prefix).await?,
@@ -229,7 +227,7 @@ impl Scan {
         if rows.len() == self.limit {
             output::remark(&format!("showing the first {} records; raise --limit to see more", self.limit));
         }
-        Ok(options.output.rows(&rows)?)
+        Ok(environment.output.rows(&rows)?)
     }
 
     async fn scan_strong(&self, client: &RdbClient, prefix: Bytes) -> anyhow::Result<Vec<RecordRow>> {
@@ -245,11 +243,7 @@ impl Scan {
     }
 
     fn to_row(&self, key: &[u8], version: u64, value: &[u8]) -> RecordRow {
-        RecordRow {
-            key: output::format_bytes(key),
-            version,
-            value: (!self.keys_only).then(|| output::format_bytes(value)),
-        }
+        RecordRow { key: format_bytes(key), version, value: (!self.keys_only).then(|| format_bytes(value)) }
     }
 }
 
@@ -269,7 +263,7 @@ fn reject_if_version(version: Option<u64>) -> anyhow::Result<()> {
 }
 
 /// Parses a command-line argument that is either text or `base64:...`.
-pub(crate) fn parse_bytes_arg(argument_name: &str, text: &str) -> anyhow::Result<Bytes> {
-    let result = output::parse_bytes(text);
+pub(super) fn parse_bytes_arg(argument_name: &str, text: &str) -> anyhow::Result<Bytes> {
+    let result = parse_bytes(text);
     result.map_err(|error| Misuse(format!("the {argument_name} is not valid base64: {error}")).into())
 }
