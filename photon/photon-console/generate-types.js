@@ -7,7 +7,15 @@ import { readFileSync, writeFileSync } from "node:fs";
 /** @typedef {Record<string, any>} Schema */
 
 const OPENAPI_DIR = process.env.OPENAPI_DIR ?? "../../docs/openapi";
-const DOCUMENTS = { Vm: "plasmavmc", Net: "prismnet", Lb: "fiberlb", Store: "lightningstor", Dns: "flashdns", Cloud: "photon" };
+const DOCUMENTS = {
+  Vm: "plasmavmc",
+  Net: "prismnet",
+  Lb: "fiberlb",
+  Store: "lightningstor",
+  Db: "flaredb",
+  Dns: "flashdns",
+  Cloud: "photon",
+};
 
 /** @type {(name: string) => string} */
 const identifier = (name) => name.replace("#/components/schemas/", "").replaceAll(".", "_");

@@ -26,7 +26,7 @@ cd node_modules
 cat @xterm/xterm/css/xterm.css uplot/dist/uPlot.min.css | .bin/esbuild --loader=css --minify > "$vendor/vendor.css"
 {
     echo '<svg xmlns="http://www.w3.org/2000/svg">'
-    for icon in layout-dashboard monitor network split database globe users sun-moon log-out menu copy folder file router cloud server archive book-open scroll-text user user-cog; do
+    for icon in layout-dashboard monitor network split database globe users sun-moon log-out menu copy folder file router cloud server archive book-open scroll-text user user-cog table; do
         echo "<symbol id=\"$icon\" viewBox=\"0 0 24 24\">$(grep '^  <' "lucide-static/icons/$icon.svg" | tr -d '\n')</symbol>"
     done
     echo '</svg>'

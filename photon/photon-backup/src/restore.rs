@@ -13,6 +13,7 @@ mod identity;
 mod in_place;
 mod inputs;
 mod instances;
+mod namespaces;
 mod new_host;
 mod nodes;
 mod objects;

@@ -10,7 +10,7 @@ use photon_up::{Options, Servers, UnitEvent};
 use crate::{
     audit, cluster, console, context,
     convention::{self, duration},
-    dns, doctor, image, lb, login, migrate, net, node, notify,
+    db, dns, doctor, image, lb, login, migrate, net, node, notify,
     outcome::report,
     output::Output,
     pki, project, secret, silence, status, storage, token, user, vm, why,
@@ -240,6 +240,9 @@ enum Command {
     /// Manage object storage: buckets, objects, access keys and disks.
     #[command(after_help = STORAGE_EXAMPLES)]
     Storage(Box<storage::Storage>),
+    /// Manage key-value namespaces in FlareDB, and their records.
+    #[command(subcommand, after_help = db::EXAMPLES)]
+    Db(db::Command),
     /// Manage load balancers, listeners, pools and members.
     #[command(after_help = LB_EXAMPLES)]
     Lb(Box<lb::Lb>),
@@ -323,6 +326,7 @@ impl Command {
                 | Command::Console
                 | Command::Dns(_)
                 | Command::Storage(_)
+                | Command::Db(_)
                 | Command::Lb(_)
                 | Command::Net(_)
                 | Command::Vm(_)
@@ -380,6 +384,7 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         Command::Storage(command) => {
             block_on(storage::run(*command, cli.context.as_deref(), cli.output, cli.timeout_s))
         }
+        Command::Db(command) => block_on(db::run(command, cli.context.as_deref(), cli.output, cli.timeout_s)),
         Command::Lb(lb) => block_on(lb::run(*lb, cli.context.as_deref(), cli.output, cli.timeout_s)),
         Command::Net(net) => block_on(net::run(*net, cli.context.as_deref(), cli.output, cli.timeout_s)),
         Command::Vm(vm) => block_on(vm::run(*vm, cli.context.as_deref(), cli.output, cli.timeout_s)),

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use flaredb_client::commands::Failure;
 use photon_client::failure::{exit_code, find_cause};
 use photon_runtime::operator::Exit;
 pub(crate) use photon_runtime::operator::{Misuse, usage};
@@ -27,7 +28,11 @@ pub(crate) fn report(error: &anyhow::Error, is_dns_command: bool) -> ExitCode {
     if let Some(ProgramExit(code)) = find_cause(error) {
         return u8::try_from(*code).unwrap_or(u8::MAX).into();
     }
-    let exit = if find_cause::<Unhealthy>(error).is_some() { Exit::Unavailable } else { exit_code(error) };
+    let exit = match find_cause::<Failure>(error) {
+        Some(failure) => failure.exit(),
+        None if find_cause::<Unhealthy>(error).is_some() => Exit::Unavailable,
+        None => exit_code(error),
+    };
     let next = next_step(error, is_dns_command).map(hint::qualify);
     let qualified = selection::project().and_then(|_| qualify(error));
     photon_runtime::operator::report(qualified.as_ref().unwrap_or(error).as_ref(), next.as_deref(), exit)

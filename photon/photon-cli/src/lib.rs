@@ -13,6 +13,7 @@ mod cluster;
 mod console;
 mod context;
 mod convention;
+mod db;
 mod dns;
 mod doctor;
 mod failure;

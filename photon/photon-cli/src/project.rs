@@ -42,7 +42,8 @@ pub(crate) enum ProjectCommand {
     /// Set a project's quotas and budgets; see `photon project show`. Existing resources over quota are kept.
     Limit(Box<limits::Limit>),
     /// Delete a project with its tokens, roles and domain grants. It must have no buckets, access keys, load
-    /// balancers, networks, routers, floating IPs, instances, volumes, images, instance backups or DNS zones.
+    /// balancers, networks, routers, floating IPs, instances, volumes, images, instance backups, DNS zones or
+    /// database namespaces.
     Delete {
         /// Project name or ID.
         #[arg(id = "subject", value_name = "PROJECT")]

@@ -30,7 +30,7 @@ impl Route {
 
     /// Like [`Self::select`], but never selects the voter named `except`.
     pub(crate) async fn select_without(context: Context, except: &str, timeout_s: u64) -> Result<Self> {
-        // FlareDB accepts no sessions.
+        // A session cannot edit the cloud's own records in FlareDB.
         if session::read(&context).is_some() {
             return Ok(Self::Api(Voter::connect_without(context, except, timeout_s)?));
         }

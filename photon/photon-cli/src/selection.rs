@@ -120,8 +120,8 @@ pub(crate) fn is_cloud_wide(path: &str) -> bool {
 /// Whether the arguments turn a project's command into a cloud-wide one.
 fn has_cloud_wide_arguments(invocation: &Invocation<'_>) -> bool {
     let has_cloud_role = invocation.value("role").is_some_and(|role| role == "admin" || role == "operator");
-    let is_whole_restore =
-        invocation.path == "restore" && !["bucket", "zone", "instance"].iter().any(|id| invocation.has(id));
+    let is_whole_restore = invocation.path == "restore"
+        && !["bucket", "zone", "instance", "namespace"].iter().any(|id| invocation.has(id));
     has_cloud_role || is_whole_restore || invocation.has("join")
 }
 

@@ -4,6 +4,7 @@
 
 pub mod chainfire;
 pub mod failover;
+pub mod flaredb;
 pub mod nodes;
 mod plasmavmc;
 mod prismnet;

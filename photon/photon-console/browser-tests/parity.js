@@ -67,6 +67,17 @@ compare("projects, tokens and quotas", async (user, twins) => {
   await twins.act("Set limit", { "Limit (GiB)": 77 }, /^storage/);
 });
 
+compare("database namespaces", async (user, twins) => {
+  await user.go("Projects", "Quotas");
+  await twins.act("Set limit", { "Limit (GiB)": 1 }, /^db space/);
+  await twins.act("Set limit", { Limit: 7 }, /^db namespaces/);
+  await user.go("Database");
+  await twins.act("Create namespace", { Name: "carts", "Size (MiB)": 2 });
+  await twins.act("Resize", { "Size (MiB)": 3 }, "carts");
+  await user.audit("database");
+  await twins.act("Delete", {}, "carts");
+});
+
 compare("networks", async (user, twins) => {
   await user.go("Networks", "Networks");
   const range = "203.0.113.10-203.0.113.20";
@@ -431,7 +442,7 @@ test("every command in the pages was compared", () => {
   const pages = new URL("../web/pages/", import.meta.url);
   const files = readdirSync(pages, { recursive: true, encoding: "utf8" }).filter((name) => name.endsWith(".js"));
   const source = files.map((name) => readFileSync(new URL(name, pages), "utf8")).join();
-  const pattern = /["`]((?:vm|image|net|lb|storage|dns|project|token|backup|node|migrate) [a-z][a-z -]*)(?:"|\$\{)/g;
+  const pattern = /["`]((?:vm|image|net|lb|storage|db|dns|project|token|backup|node|migrate) [a-z][a-z -]*)(?:"|\$\{)/g;
   const verbs = new Set([...source.matchAll(pattern)].map(([, verb]) => verb));
   assert.ok(verbs.size > 80, `only ${verbs.size} commands were found`);
   const missing = [...verbs].filter(

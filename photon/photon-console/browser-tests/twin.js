@@ -11,7 +11,7 @@ const CLOUDS = { n1: origin, twin: "https://192.168.1.30:7280" };
 
 /** Fields that tell when, by whom or how far something was done, or that hold a random value. */
 const INCIDENTAL =
-  /^(.*_unix_ms|.*version|.*generation|updated_by|serial|vni|tap|secret|arn|account|reason|due_in_s|last_result|repository_id|used|(transferred|read|used|free)_bytes|lag_ms|pending_objects|is_scanning|access_key|conditions)$/;
+  /^(.*_unix_ms|.*version|.*revision|.*generation|updated_by|serial|vni|tap|secret|arn|account|reason|due_in_s|last_result|repository_id|used|(transferred|read|used|free)_bytes|lag_ms|pending_objects|is_scanning|access_key|conditions)$/;
 
 /** An ID, a MAC address or an IP address, among other words. */
 const WORD = /[\w:.-]{8,}/g;
@@ -29,6 +29,7 @@ const LISTS = {
   fiberlb: ["Certificates", "LoadBalancers", "Pools", "Listeners"],
   lightningstor: ["Buckets", "AccessKeys", "Webhooks"],
   flashdns: ["Zones"],
+  flaredb: ["ProjectNamespaces"],
 };
 
 /** A cloud's rows by label. A label names a row by its contents, so that it is the same in both clouds. */
@@ -161,6 +162,7 @@ class Cloud {
     for (const service of ["plasmavmc", "prismnet", "fiberlb", "lightningstor"]) {
       snapshot.add("Limits", { ...(await this.call(service, "Projects/GetProject")), id: undefined, name: service });
     }
+    snapshot.add("Limits", { ...(await this.call("flaredb", "ProjectBudgets/GetProjectBudget")), name: "flaredb" });
     for (const { id, address, state } of await this.list("lightningstor", "Disks")) {
       snapshot.add("Disks", { id, state, name: address.replace(/.*(\d):\d+$/, "$1") });
     }

@@ -48,8 +48,9 @@ const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const CANDIDATES_MAX: u32 = 8;
 const ADDRESS_CACHE_TTL: Duration = Duration::from_secs(5);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The API that only voters serve.
 const CLOUD: &str = "cloud";
+/// The APIs that only voters serve.
+const VOTER_APIS: [&str; 2] = [CLOUD, "flaredb"];
 const LOG_OUT: &str = "photon.cloud.v1.UserSessions/LogOut";
 
 /// The user for whom a call is made.
@@ -167,7 +168,7 @@ impl Upstream {
             return Ok(*address);
         }
         let mut nodes = self.nodes();
-        nodes.retain(|node| node.voter || service != CLOUD);
+        nodes.retain(|node| node.voter || !VOTER_APIS.contains(&service));
         nodes.sort_by_key(|node| node.address != local.ip());
         let mut probes = FuturesUnordered::new();
         for (rank, node) in (0..CANDIDATES_MAX).zip(nodes) {

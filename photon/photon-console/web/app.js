@@ -18,6 +18,7 @@ import { account } from "./pages/account.js";
 import { auditLog } from "./pages/audit.js";
 import { cloudBackups } from "./pages/backups.js";
 import { balancers } from "./pages/balancers.js";
+import { databases } from "./pages/databases.js";
 import { zones } from "./pages/dns.js";
 import { instances } from "./pages/instances.js";
 import { brand, finishOidcLogin, Login } from "./pages/login.js";
@@ -40,6 +41,7 @@ const SECTIONS = {
   networks,
   balancers,
   storage: objectStorage,
+  databases,
   dns: zones,
   backups: cloudBackups,
   projects,
@@ -59,6 +61,7 @@ const MANUAL_PAGES = {
   networks: "/manual/guides/prismnet.html",
   balancers: "/manual/guides/fiberlb.html",
   storage: "/manual/guides/lightningstor.html",
+  databases: "/manual/guides/flaredb.html",
   dns: "/manual/guides/dns.html",
   audit: "/manual/operations/audit.html",
   backups: "/manual/operations/backup.html",

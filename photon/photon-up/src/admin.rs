@@ -218,10 +218,17 @@ impl Admin {
 
     /// Deletes everything in FlareDB, so that it accepts a snapshot.
     pub fn delete_records(&self) -> Result<()> {
+        self.delete_namespaces(|_| true)
+    }
+
+    /// Deletes the FlareDB namespaces whose names match.
+    pub fn delete_namespaces(&self, matches: fn(&str) -> bool) -> Result<()> {
         let listing = self.run("flaredb", &["--output", "json", "namespace", "list"])?;
         for namespace in serde_json::from_str::<Vec<serde_json::Value>>(&listing)? {
             let name = namespace["name"].as_str().context("a namespace has no name")?;
-            self.run("flaredb", &["--timeout-s", "60", "namespace", "delete", "--yes", "--", name])?;
+            if matches(name) {
+                self.run("flaredb", &["--timeout-s", "60", "namespace", "delete", "--yes", "--", name])?;
+            }
         }
         Ok(())
     }

@@ -23,6 +23,8 @@ use crate::{
 
 const TCP: u8 = 6;
 const UDP: u8 = 17;
+/// FlareDB's port on every voter.
+const DATABASE_PORT: u16 = 7001;
 /// What stays open on a storage server, which may also be the LAN's router: DNS, DHCP, NTP and echo requests.
 const ROUTER_SERVICES: [(u8, RangeInclusive<u16>); 6] = [
     (TCP, 53..=53),
@@ -136,6 +138,12 @@ impl Access {
             access.allow(exception.project.as_ref(), &destinations, exception.protocol, ports.clone());
             let destinations = access.privileged_destinations(exception, destinations);
             access.privileged.push(PrivilegedTraffic { destinations, protocol: exception.protocol, ports });
+        }
+        if let Some(database) = &state.policy.database {
+            let voters = database.voters.iter().copied().map(IpNet::from).collect();
+            for project in &database.projects {
+                access.allow(Some(project), &voters, Some(TCP), DATABASE_PORT..=DATABASE_PORT);
+            }
         }
         access
     }
@@ -392,6 +400,19 @@ mod tests {
         {
             assert!(!state.is_own_listener("shop", socket(other)), "{other}");
         }
+    }
+
+    #[test]
+    fn database_budget_opens_one_port_of_the_voters() {
+        let mut state = two_nodes();
+        let database = state.policy.database.insert(Default::default());
+        database.projects.insert("shop".to_owned());
+        database.voters.insert(ip("192.0.2.1"));
+        let access = Access::new(&state);
+        assert!(access.allows("shop", ip("192.0.2.1"), Some((TCP, 7001))));
+        assert!(!access.allows("shop", ip("192.0.2.1"), Some((TCP, 2379))));
+        assert!(!access.allows("shop", ip("192.0.2.2"), Some((TCP, 7001))));
+        assert!(!access.allows("bank", ip("192.0.2.1"), Some((TCP, 7001))));
     }
 
     #[test]

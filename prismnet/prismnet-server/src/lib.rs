@@ -28,6 +28,7 @@ mod api;
 mod budget;
 mod checks;
 mod config;
+mod database_access;
 mod desired_state;
 mod devices;
 mod editor;

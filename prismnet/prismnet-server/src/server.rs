@@ -87,6 +87,7 @@ impl Service for PrismNet {
             .transpose()?;
         let node_name = config.node.as_ref().map(NodeConfig::node_name).transpose()?;
         let projects = Projects::follow(&config.metadata, &context);
+        crate::database_access::start(&store, &config.metadata, &projects, &context);
         let checks = Arc::new(Checks::start(&store, config.metadata.backend, &context));
         let guard = photon_records::store_guard::<DesiredState>(config.metadata, NAMESPACE, &config.data_dir)
             .create_dir(config.node.is_some() || config.data_dir != Config::default().data_dir)

@@ -28,7 +28,7 @@ use tokio::time::{sleep, timeout};
 use super::{
     Cloud, DRY_RUN_RESULT, Mode, ORPHANS_HINT, Restore, Source, UNFINISHED,
     credentials::{self, ImageKeys, Unrevoked},
-    gaps, identity, objects,
+    gaps, identity, namespaces, objects,
     policies::{self, Preserved},
     records::{forget_pending_uploads, last_segment},
     replication,
@@ -169,6 +169,7 @@ async fn preview(source: &Source<'_>, cloud: &Cloud<'_>, restore: &Restore) -> R
         );
     }
     policies::warn_of_undeclared(source.records).await?;
+    namespaces::preview(source.records, cloud.stores).await?;
     let effect = if restore.with_revoked { "becomes valid again" } else { "stays revoked" };
     for credential in Unrevoked::read(cloud.stores).await?.revoked(source.records).await? {
         remark(&format!("{credential} {effect}"));

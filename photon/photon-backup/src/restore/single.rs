@@ -1,4 +1,4 @@
-//! Restores one bucket, zone or instance into a running cloud.
+//! Restores one bucket, zone, instance or namespace into a running cloud.
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{ArgGroup, Args};
@@ -7,7 +7,8 @@ use photon_projects::{EditError, Editor, NAMESPACE};
 use photon_up::admin::Workspace;
 
 use super::{
-    Cloud, DRY_RUN_RESULT, Restore, Selection, Source, Unsuitable, gaps, instances, objects, transfer, zones,
+    Cloud, DRY_RUN_RESULT, Restore, Selection, Source, Unsuitable, gaps, instances, namespaces, objects,
+    transfer, zones,
 };
 use crate::{
     backup::{
@@ -31,6 +32,9 @@ pub(super) struct ResourceOptions {
     /// Restore only this instance or detached volume, into the running cloud.
     #[arg(long, visible_alias = "volume", value_name = "NAME", group = "resource")]
     instance: Option<String>,
+    /// Restore only this database namespace, into the running cloud.
+    #[arg(long, value_name = "NAME", group = "resource")]
+    namespace: Option<String>,
     /// The project that owns the resource in the backup. Default: the selected project.
     #[arg(long, value_name = "NAME", requires = "resource")]
     project: Option<String>,
@@ -41,7 +45,7 @@ pub(super) struct ResourceOptions {
 
 impl ResourceOptions {
     pub(super) fn name(&self) -> Option<&str> {
-        self.bucket.as_deref().or(self.zone.as_deref()).or(self.instance.as_deref())
+        [&self.bucket, &self.zone, &self.instance, &self.namespace].into_iter().find_map(Option::as_deref)
     }
 }
 
@@ -82,6 +86,9 @@ pub(super) async fn run(
         Box::pin(objects::restore_one(&source, &cloud, &selection)).await?
     } else if options.zone.is_some() {
         Box::pin(zones::restore_one(&source, &cloud, &selection)).await?
+    } else if options.namespace.is_some() {
+        Box::pin(namespaces::restore_one(&source, &cloud, &selection)).await?;
+        Vec::new()
     } else {
         Box::pin(instances::restore_one(&source, &cloud, &selection)).await?
     };

@@ -17,7 +17,7 @@ use metadata_store::{
 use photon_up::admin::{Admin, Workspace};
 use serde::{Deserialize, Serialize};
 
-use super::Source;
+use super::{Source, namespaces};
 use crate::backup::{
     archive::Archive,
     dump,
@@ -167,6 +167,7 @@ impl Transfer<'_> {
                 self.scratch.flaredb.moves().leave(request).await?;
             }
         }
+        namespaces::exclude(self.scratch).await?;
         self.scratch.admin.snapshot("flaredb", "save", &self.workspace.path(PREPARED_SNAPSHOT))?;
         Ok(targets)
     }
@@ -182,7 +183,7 @@ impl Transfer<'_> {
             let result = dump::apply(&self.dump_file(*service), target.as_ref()).await;
             result.with_context(|| format!("the records of {} were not written", service.name))?;
         }
-        self.live.admin.delete_records()?;
+        self.live.admin.delete_namespaces(namespaces::is_system)?;
         for (_, target) in targets {
             target.release().await?;
         }

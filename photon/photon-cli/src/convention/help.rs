@@ -4,7 +4,7 @@ use clap::Command;
 
 pub(super) const GROUPS: [(&str, &[&str]); 6] = [
     ("Setup", &["up", "down", "uninstall", "login", "logout", "whoami", "context", "console"]),
-    ("Workload", &["vm", "image", "net", "lb", "dns", "storage"]),
+    ("Workload", &["vm", "image", "net", "lb", "dns", "storage", "db"]),
     ("Access", &["project", "user", "role", "token", "session", "oidc", "audit"]),
     ("Monitoring", &["status", "doctor", "why", "silence", "logs", "notify", "cluster"]),
     ("Maintenance", &["node", "backup", "restore", "secret", "pki", "migrate"]),

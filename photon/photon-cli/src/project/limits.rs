@@ -3,6 +3,7 @@
 
 mod budgets;
 mod compute;
+mod database;
 mod metadata;
 mod networks;
 
@@ -15,7 +16,10 @@ use prismnet_proto::v1 as prismnet;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use self::{budgets::Budgets, compute::ComputeQuotas, metadata::MetadataLimits, networks::NetworkQuotas};
+use self::{
+    budgets::Budgets, compute::ComputeQuotas, database::DatabaseLimits, metadata::MetadataLimits,
+    networks::NetworkQuotas,
+};
 use crate::storage::parse_size;
 use crate::{
     connect::{FiberLb, FlashDns, LightningStor, PlasmaVmc, PrismNet},
@@ -66,6 +70,8 @@ pub(crate) struct Limit {
     budgets: Budgets,
     #[command(flatten)]
     metadata: MetadataLimits,
+    #[command(flatten)]
+    database: DatabaseLimits,
 }
 
 /// A project's usage and limit for one kind of resource.
@@ -235,6 +241,7 @@ pub(super) async fn show(project: &str, context: &Context, timeout_s: u64, outpu
             .await
             .context(error_context)?;
     }
+    Box::pin(usage.add_database(context, project)).await?;
     match output {
         Output::Json => line(&serde_json::to_string_pretty(&usage.json())?)?,
         Output::Table => output.rows(&usage.quotas)?,
@@ -265,6 +272,7 @@ pub(super) async fn limit(limit: Limit, context: &Context, timeout_s: u64, outpu
         compute_quotas,
         budgets,
         metadata,
+        database,
     } = limit;
     let error_context = || format!("the limits of project {project} were not changed");
     if buckets.or(access_keys).or(bytes_max).or(objects_max).is_some() {
@@ -306,6 +314,7 @@ pub(super) async fn limit(limit: Limit, context: &Context, timeout_s: u64, outpu
     let partial_error_context = || format!("not all limits of project {project} were changed");
     Box::pin(budgets.set(&project, context, timeout_s)).await.with_context(partial_error_context)?;
     Box::pin(metadata.set(&project, context, timeout_s)).await.with_context(partial_error_context)?;
+    Box::pin(database.set(&project, context, timeout_s)).await.with_context(partial_error_context)?;
     show(&project, context, timeout_s, output).await
 }
 

@@ -6,7 +6,7 @@
 
 use anyhow::{Context as _, Result};
 use fiberlb_proto::v1 as fiberlb;
-use flaredb_client::Error;
+use flaredb_client::{Error, RdbClient};
 use flashdns_proto::v1 as flashdns;
 use lightningstor_proto::v1 as lightningstor;
 use photon_cluster::cloud::{self, ProjectDeletion};
@@ -21,6 +21,7 @@ use crate::connect::{FiberLb, FlashDns, LightningStor, PlasmaVmc, PrismNet, if_s
 /// service.
 #[derive(Debug)]
 struct Services {
+    database: RdbClient,
     dns: Option<FlashDns>,
     storage: Option<LightningStor>,
     lb: Option<FiberLb>,
@@ -39,6 +40,7 @@ impl Services {
         let has_compute = context.plasmavmc_endpoint.is_some() || has_namespace("plasmavmc", access).await?;
         let has_dns = context.flashdns_endpoint.is_some() || has_namespace("flashdns", access).await?;
         Ok(Self {
+            database: access.database()?,
             dns: has_dns.then(|| FlashDns::from_context(context, timeout_s)).transpose()?,
             storage: has_storage.then(|| LightningStor::from_context(context, timeout_s)).transpose()?,
             lb: has_lb.then(|| FiberLb::from_context(context, timeout_s)).transpose()?,
@@ -71,6 +73,7 @@ impl Services {
             let request = flashdns::CloseProjectRequest { project_id: id.to_owned(), dry_run };
             if_supported(dns.project_zones().close_project(dns.request(request)).await)?;
         }
+        self.database.projects().close(id, dry_run).await?;
         Ok(())
     }
 }

@@ -94,6 +94,7 @@ class Client {
 export const vm = /** @type {Client<Vm.Calls>} */ (new Client("plasmavmc", true));
 export const net = /** @type {Client<Net.Calls>} */ (new Client("prismnet", true));
 export const lb = /** @type {Client<Lb.Calls>} */ (new Client("fiberlb", true));
+export const db = /** @type {Client<Db.Calls>} */ (new Client("flaredb", true));
 export const storage = /** @type {Client<Store.Calls>} */ (new Client("lightningstor", false));
 export const dns = /** @type {Client<Dns.Calls>} */ (new Client("flashdns", false));
 export const cloud = /** @type {Client<Cloud.Calls>} */ (new Client("cloud", false));

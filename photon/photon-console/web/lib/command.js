@@ -11,7 +11,7 @@ export const quote = (word) => (/^[\w@%+=:,./-]+$/.test(`${word}`) ? `${word}` :
  */
 function projectOf(verb) {
   if (verb.startsWith("dns ")) return state.owner;
-  return /^(vm|image|net|lb|storage) /.test(verb) && !showsAllProjects() && currentProject();
+  return /^(vm|image|net|lb|storage|db) /.test(verb) && !showsAllProjects() && currentProject();
 }
 
 /**

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::{Layout, toml_path};
+use super::{Layout, stores::DATABASE_PORT, toml_path};
 
 /// The `photon-join` process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +41,8 @@ impl Layout {
         let apis = [
             ("cloud", Some(join.port)),
             ("fiberlb", self.balancers.first().map(|process| process.port)),
+            // A worker has no FlareDB, and its console uses those of the voters.
+            ("flaredb", Some(self.databases.first().map_or(DATABASE_PORT, |process| process.port))),
             ("flashdns", self.dns.map(|process| process.port)),
             ("lightningstor", self.storage.first().map(|process| process.port)),
             ("plasmavmc", self.hosts.first().map(|process| process.port)),

@@ -27,6 +27,16 @@ pub(crate) struct AccessRecord {
     /// The interfaces that an operator has made uplinks, by node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) uplinks: BTreeMap<String, BTreeSet<String>>,
+    /// `None` while no project has a database budget.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) database: Option<DatabaseAccess>,
+}
+
+/// Opens FlareDB to the guests of the projects that have a budget in it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DatabaseAccess {
+    pub(crate) projects: BTreeSet<String>,
+    pub(crate) voters: BTreeSet<IpAddr>,
 }
 
 /// Addresses by host name.

@@ -113,7 +113,8 @@ impl Isolator {
 
     /// The rows of the exceptions.
     pub(super) fn parts(&self) -> impl Iterator<Item = (Part, Arc<Rows>)> {
-        self.exceptions.values().map(|(number, rows)| (Part::Set(*number), Arc::clone(rows)))
+        let sets: BTreeMap<_, _> = self.exceptions.values().cloned().collect();
+        sets.into_iter().map(|(number, rows)| (Part::Set(number), rows))
     }
 
     /// Returns whether the node's addresses or routes have changed.
@@ -138,16 +139,25 @@ impl Isolator {
         }
         let access = Access::new(&state);
         self.warning = warning(node, &state, &access);
-        let projects = state.policy.exceptions.iter().filter_map(|exception| exception.project.as_deref());
-        self.exceptions.clear();
-        for project in projects.chain([ALL_PROJECTS]).collect::<BTreeSet<_>>() {
+        let compile = |project: &str| {
             // No security group has such a small ID.
             let id = Uuid::from_u128(account_number(project).into());
             let group = Group { rules: access.rules(project).cloned().collect() };
             let fabric = Fabric { groups: [(id, Arc::new(group))].into(), ..Fabric::default() };
             let set = BTreeSet::from([id]);
             let rows = fabric.set_rows(&set, &BTreeSet::new());
-            self.exceptions.insert(project.to_owned(), (set_number(Some(&set)), Arc::new(rows)));
+            (set_number(Some(&set)), Arc::new(rows))
+        };
+        let projects = state.policy.exceptions.iter().filter_map(|exception| exception.project.as_deref());
+        self.exceptions.clear();
+        for project in projects.chain([ALL_PROJECTS]).collect::<BTreeSet<_>>() {
+            self.exceptions.insert(project.to_owned(), compile(project));
+        }
+        // Projects whose only opening is FlareDB share one set of rows.
+        let mut shared = None;
+        for project in state.policy.database.iter().flat_map(|database| &database.projects) {
+            let entry = self.exceptions.entry(project.clone());
+            entry.or_insert_with(|| shared.get_or_insert_with(|| compile(project)).clone());
         }
         // Behind one-to-one NAT, the advertised address is not a valid source.
         let is_local =

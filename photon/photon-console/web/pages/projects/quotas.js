@@ -1,6 +1,6 @@
 // The selected project's quotas, which each service reports in a different shape.
 
-import { lb, net, storage, vm } from "../../lib/api.js";
+import { db, lb, net, storage, vm } from "../../lib/api.js";
 import { photon, unit } from "../../lib/command.js";
 import { bytes, count, GIB, MIB } from "../../lib/format.js";
 import { currentProject, requestProject, showsAllProjects } from "../../lib/state.js";
@@ -20,6 +20,7 @@ const FLAGS = {
   image_gib: ["image-space", "G", GIB],
   backup_mib: ["backup-space", "M", MIB],
   bytes: ["storage", "G", 1],
+  db_bytes: ["db-space", "G", 1],
   groups: ["instance-groups"],
   floatingip: ["floating-ips"],
 };
@@ -92,6 +93,13 @@ export function Quotas() {
     const usage = (await storage.call("Projects/GetProject", { project })).project;
     return readMaxima({ ...usage, bytes_max: usage?.quota?.bytes, objects_max: usage?.quota?.objects });
   }
+  async function readDatabase() {
+    const budget = await db.call("ProjectBudgets/GetProjectBudget", { project });
+    return [
+      { resource: "db_bytes", used: budget.bytes_reserved, limit: budget.bytes_max },
+      { resource: "db_namespaces", used: budget.namespaces, limit: budget.namespaces_max },
+    ];
+  }
   const tables = [
     quotaTable(
       "Instances",
@@ -110,6 +118,9 @@ export function Quotas() {
     ),
     quotaTable("Storage", readStorage, (resource, limit) =>
       storage.call("Projects/LimitProject", { project, [`${resource}_max`]: limit }),
+    ),
+    quotaTable("Database", readDatabase, (resource, limit) =>
+      db.call("ProjectBudgets/SetProjectBudget", { project, [`${resource.replace("db_", "")}_max`]: limit }),
     ),
   ];
   return html`<div class="columns" style="--column: 28rem">${tables}</div>`;

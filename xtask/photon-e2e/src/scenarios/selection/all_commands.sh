@@ -32,6 +32,7 @@ declare -A lists=(
     [storage]='storage bucket list,storage object list default-data'
     [storage quota]='storage usage'
     [storage policy]='storage usage,storage policy show default-data'
+    [db]='db list'
     [lb]='lb list,lb listener list'
     [lb member]='lb member list web'
     [lb policy]='lb policy list front'

@@ -1,0 +1,140 @@
+//! Projects' namespaces in FlareDB. They hold applications' data, so a restore in place leaves them alone, like
+//! the contents of volumes. A namespace is rolled back only by name.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use bytes::Bytes;
+use flaredb_client::{
+    CommitRequest, Error, RdbClient, Record, ScanRequest, Write, idempotency_id, write::Op,
+};
+use flaredb_proto::{split_project_namespace, v1::Namespace};
+use photon_projects::{Editor, NAMESPACE};
+use photon_runtime::{
+    operator::{NonInteractive, confirm},
+    output::remark,
+};
+
+use super::{Cloud, Selection, Source, Unsuitable};
+use crate::{backup::stores::Stores, failure::Misuse};
+
+const COMMIT_WRITES_MAX: u32 = 256;
+
+pub(super) fn is_system(name: &str) -> bool {
+    split_project_namespace(name).is_none()
+}
+
+/// Removes the projects' namespaces from the records that will replace the live ones.
+pub(super) async fn exclude(scratch: &Stores<'_>) -> Result<()> {
+    let namespaces = scratch.flaredb.namespaces();
+    for namespace in namespaces.list().await? {
+        if !is_system(&namespace.name) {
+            namespaces.delete(&namespace.name).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Explains that namespaces are not restored, and names those that will lose their project.
+pub(super) async fn preview(backup: &Stores<'_>, live: &Stores<'_>) -> Result<()> {
+    let current = live.flaredb.namespaces().list().await?;
+    let saved = backup.flaredb.namespaces().list().await?;
+    if current.iter().chain(&saved).all(|namespace| is_system(&namespace.name)) {
+        return Ok(());
+    }
+    remark("The projects' database namespaces stay as they are; restore one with --namespace NAME.");
+    let projects = Editor::new(backup.open(NAMESPACE.prefix).await?).projects().await?;
+    let project_ids: BTreeSet<_> = projects.into_iter().map(|project| project.id).collect();
+    for (project_id, name) in current.iter().filter_map(|namespace| split_project_namespace(&namespace.name))
+    {
+        if !project_ids.contains(project_id) {
+            remark(&format!(
+                "Warning: the backup lacks the project of namespace {name}. Only operators will reach it, with: \
+                 photon db --project {project_id}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the records of one namespace through ordinary commits, so versions never repeat.
+pub(super) async fn restore_one(source: &Source<'_>, cloud: &Cloud<'_>, selection: &Selection) -> Result<()> {
+    let backup = &source.records.flaredb;
+    let live = &cloud.stores.flaredb;
+    let (project_id, saved) = find(backup, selection).await?;
+    let projects = Editor::new(cloud.stores.open(NAMESPACE.prefix).await?);
+    let project =
+        projects.project(&project_id).await.context("cannot find the backup's project in this cloud")?;
+    let name = selection.new_name.as_deref().unwrap_or(&selection.name);
+    let existing = match live.projects().get(&project_id, name).await {
+        Err(Error::NotFound { .. }) => None,
+        result => Some(result?),
+    };
+    ensure!(
+        existing.is_none() || selection.new_name.is_none(),
+        Misuse(format!("namespace {name} exists already; choose another name, or delete it"))
+    );
+    remark(&format!("namespace {name} of project {} gets the backup's {} records", project.name, saved.keys));
+    if selection.dry_run {
+        return Ok(());
+    }
+    if existing.is_some() {
+        let action = format!("[project {}] This replaces all records of namespace {name}.", project.name);
+        confirm(&action, selection.yes, NonInteractive::Refused)?;
+    }
+    let target = match existing {
+        Some(target) if saved.bytes <= target.bytes_max && saved.keys <= target.keys_max => Ok(target),
+        Some(_) => live.projects().resize(&project_id, name, saved.bytes_max).await,
+        None => live.projects().create(&project_id, name, saved.bytes_max).await,
+    };
+    let target = target.with_context(|| format!("namespace {name} was not restored"))?.full_name;
+    let incomplete = || format!("namespace {name} is incomplete; restore it again");
+    // Deleting first keeps the namespace within its size.
+    write_each(live, &target, live, &target, |_| Op::Delete(true)).await.with_context(incomplete)?;
+    write_each(backup, &saved.name, live, &target, Op::Put).await.with_context(incomplete)
+}
+
+/// Returns the selected namespace of the backup, with the ID of its project.
+async fn find(backup: &RdbClient, selection: &Selection) -> Result<(String, Namespace)> {
+    let mut matches = Vec::new();
+    for namespace in backup.namespaces().list().await? {
+        let Some((project_id, name)) = split_project_namespace(&namespace.name) else { continue };
+        if name == selection.name && selection.project.as_deref().is_none_or(|id| id == project_id) {
+            matches.push((project_id.to_owned(), namespace));
+        }
+    }
+    let name = &selection.name;
+    ensure!(matches.len() <= 1, Misuse(format!("several projects have a namespace {name}; add --project")));
+    let scope = if selection.project.is_some() { " in that project" } else { "" };
+    matches.pop().ok_or_else(|| Unsuitable::because(anyhow!("the backup has no namespace {name}{scope}")))
+}
+
+/// Commits one write to the target for each record of the source. Each page is read at the latest revision,
+/// because the writes can push an earlier one out of the history.
+async fn write_each(
+    source: &RdbClient,
+    source_name: &str,
+    target: &RdbClient,
+    target_name: &str,
+    operation: fn(Bytes) -> Op,
+) -> Result<()> {
+    let mut scan =
+        ScanRequest { namespace: source_name.to_owned(), limit: COMMIT_WRITES_MAX, ..ScanRequest::default() };
+    loop {
+        let page = source.scan_page(scan.clone()).await?;
+        let to_write = |record: Record| Write { key: record.key, op: Some(operation(record.value)) };
+        let commit = CommitRequest {
+            namespace: target_name.to_owned(),
+            compares: Vec::new(),
+            writes: page.records.into_iter().map(to_write).collect(),
+            idempotency_id: idempotency_id(),
+        };
+        if !commit.writes.is_empty() {
+            target.commit(commit).await?;
+        }
+        if page.next_key.is_empty() {
+            return Ok(());
+        }
+        scan.start_key = page.next_key;
+    }
+}
