@@ -6,7 +6,6 @@ Usage: saturation.py ID_OF_THE_PROJECT_QUIET
 import http.client
 import json
 import multiprocessing
-import os
 import random
 import ssl
 import statistics
@@ -49,7 +48,7 @@ def scan(db: KvCasStub) -> None:
 
 def watch(db: KvCasStub) -> None:
     stream = db.Watch(kv.WatchRequest(namespace="data"), timeout=120)
-    end = time.monotonic() + 5
+    end = time.monotonic() + SATURATED_S
     for response in stream:
         assert all(event.key.startswith(b"noisy/") for event in response.events)
         if time.monotonic() > end:
@@ -67,8 +66,6 @@ def read_others(db: KvCasStub) -> None:
 
 
 def saturate(saturated: Event, finished: Event) -> None:
-    # A real client would not use the node's CPUs.
-    os.nice(19)
     db = connect("noisy")
 
     def repeat(operation: Callable[[KvCasStub], None]) -> Counter[str]:
@@ -85,7 +82,7 @@ def saturate(saturated: Event, finished: Event) -> None:
                 time.sleep(REFUSAL_PAUSE_S)
         return counts
 
-    operations = [write] * 64 + [scan] * 8 + [watch] * 70 + [read_others]
+    operations = [read_others] + [write] * 64 + [scan] * 8 + [watch] * 70
     with ThreadPoolExecutor(len(operations)) as pool:
         totals = sum(pool.map(repeat, operations), Counter())
     print(f"calls of the saturating project: {dict(totals)}")
