@@ -13,6 +13,7 @@ mod api;
 mod audited;
 mod body;
 mod call;
+mod coalesce;
 mod concurrency;
 mod deadline;
 mod descriptors;

@@ -34,6 +34,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     call::Dispatcher,
+    coalesce::Calls,
     detect::{self, Version},
     linger::LingeringClose,
     metrics::GrpcMetrics,
@@ -276,12 +277,17 @@ impl Server {
             return tracing::debug!("connection ended without a request");
         };
         let peer = Arc::new(peer);
+        let calls = Calls::default();
         let service = service_fn(|mut request: Request<Incoming>| {
             let server = Arc::clone(self);
             let peer = Arc::clone(&peer);
             let slot = Arc::clone(slot);
             request.extensions_mut().insert(origin);
-            async move { Ok::<_, Infallible>(server.dispatcher.handle(request, &peer, &slot).await) }
+            let call = calls.clone();
+            async move {
+                let _call = call;
+                Ok::<_, Infallible>(server.dispatcher.handle(request, &peer, &slot).await)
+            }
         });
         let stream = TokioIo::new(LingeringClose::new(stream));
         let result = match version {
@@ -291,7 +297,9 @@ impl Server {
             }
             Version::Http2 => {
                 let connection = self.http2.serve_connection(stream, service);
-                self.until_drained(connection, |connection| connection.graceful_shutdown()).await
+                let serving =
+                    pin!(self.until_drained(connection, |connection| connection.graceful_shutdown()));
+                calls.drive(serving).await
             }
         };
         if let Err(error) = result {
