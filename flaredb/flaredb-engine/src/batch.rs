@@ -11,9 +11,11 @@ use rocksdb::WriteBatch;
 use crate::{
     Engine, EngineError, NamespaceId, NamespaceInfo, Span,
     engine::{CAS, FAMILIES, HIST, META, RAW},
+    fingerprint::Fingerprint,
     gaps::Gaps,
     keys,
     namespace::Table,
+    pending::PendingRecords,
     planted,
     recent::{Current, RecentWrites},
     subscriptions::ChangedKey,
@@ -34,8 +36,7 @@ pub(crate) struct Batch<'a> {
     pub(crate) gaps: &'a Gaps,
     /// Opened on the first miss in the recent-writes cache.
     version_reader: Option<VersionReader<'a>>,
-    /// The version and value of each Strong record written in this batch, or `None` if it was deleted.
-    records: BTreeMap<Vec<u8>, Option<(u64, Bytes)>>,
+    records: PendingRecords,
     /// The `cas` rows for `records`. Their keys are always new.
     versions: Vec<NewRow>,
     /// The `hist` rows added by this batch, in order.
@@ -74,7 +75,7 @@ impl<'a> Batch<'a> {
             recent_writes,
             gaps,
             version_reader: None,
-            records: BTreeMap::new(),
+            records: PendingRecords::default(),
             versions: Vec::new(),
             events: Vec::new(),
             overlays: BTreeMap::new(),
@@ -122,13 +123,13 @@ impl<'a> Batch<'a> {
     pub(crate) fn add_version(
         &mut self,
         namespace: NamespaceId,
-        key: &[u8],
+        key: &Bytes,
         version: u64,
         value: Option<Bytes>,
     ) {
         let row = keys::version(namespace, key, version, value.is_some());
         self.versions.push((row, value.clone().unwrap_or_default()));
-        self.records.insert(keys::record(namespace, key), value.map(|value| (version, value)));
+        self.records.insert(namespace, key, value.map(|value| (version, value)));
     }
 
     /// Moves added versions and events into the overlays, so that lookups and deletes see them.
@@ -180,17 +181,8 @@ impl<'a> Batch<'a> {
 
     /// Returns this batch's writes within `span`, as of the span's revision.
     pub(crate) fn pending_writes(&self, namespace: NamespaceId, span: &Span) -> PendingWrites {
-        let start = keys::record(namespace, &span.start);
-        let end = match &span.end {
-            Some(end) => keys::record(namespace, end),
-            None => keys::namespace_end(namespace),
-        };
-        if start >= end {
-            return PendingWrites::new();
-        }
-        let key = |record: &[u8]| Bytes::copy_from_slice(record.get(4..).unwrap_or_default());
         match span.revision {
-            None => self.records.range(start..end).map(|(record, row)| (key(record), row.clone())).collect(),
+            None => self.records.range(namespace, span),
             Some(revision) => self.pending_writes_at(revision, namespace, span),
         }
     }
@@ -228,12 +220,12 @@ impl<'a> Batch<'a> {
         namespace: NamespaceId,
         key: &[u8],
     ) -> Result<Option<Current>, EngineError> {
-        let record = keys::record(namespace, key);
-        if let Some(pending) = self.records.get(&record) {
+        let record = Fingerprint::new(namespace, key);
+        if let Some(pending) = self.records.get(record) {
             return Ok(pending.as_ref().map(|(version, value)| Current::new(*version, value)));
         }
-        if !self.in_removed_namespace(CAS, &record)
-            && let Some(current) = self.recent_writes.strong.get(&record)
+        if !self.removed.contains(&namespace)
+            && let Some(current) = self.recent_writes.strong.get(record)
         {
             return Ok(Some(current));
         }
@@ -265,7 +257,7 @@ impl<'a> Batch<'a> {
         key: &[u8],
         current: Current,
     ) -> Result<Bytes, EngineError> {
-        if let Some(Some((_, value))) = self.records.get(&keys::record(namespace, key)) {
+        if let Some(Some((_, value))) = self.records.get(Fingerprint::new(namespace, key)) {
             return Ok(value.clone());
         }
         let value = self.get(CAS, &keys::version(namespace, key, current.version, true))?;
@@ -294,7 +286,7 @@ impl<'a> Batch<'a> {
         let start = id.0.to_be_bytes();
         self.versions.retain(|(key, _)| !key.starts_with(&start));
         self.events.retain(|(key, _)| !key.starts_with(&start));
-        self.records.retain(|key, _| !key.starts_with(&start));
+        self.records.remove_namespace(id);
         for (_, overlay) in self.overlays.iter_mut().filter(|(family, _)| **family != META) {
             overlay.retain(|key, _| !key.starts_with(&start));
         }
@@ -321,7 +313,8 @@ impl<'a> Batch<'a> {
             self.put(META, key, row);
         }
         // Sort for locality: versions of one record, and records with similar keys, become adjacent.
-        self.versions.sort_unstable_by(|(left, _), (right, _)| left.cmp(right));
+        // The stable sort is faster here, because it finds the runs of commands with ordered keys.
+        self.versions.sort_by(|(left, _), (right, _)| left.cmp(right));
         self.gaps.cut_out(self.put_versions());
         let result = self.engine.write(self.build_write_batch()?);
         if !self.rewritten.is_empty() {
@@ -385,8 +378,9 @@ impl<'a> Batch<'a> {
             self.recent_writes.clear();
             return;
         }
-        for (key, record) in std::mem::take(&mut self.records) {
-            self.recent_writes.strong.set(key, record.map(|(version, value)| Current::new(version, &value)));
+        for (record, state) in self.records.iter() {
+            let current = state.as_ref().map(|(version, value)| Current::new(*version, value));
+            self.recent_writes.strong.set(record, current);
         }
         if let Some(rows) = self.overlays.remove(RAW) {
             self.recent_writes.set_raw(rows);

@@ -47,6 +47,10 @@ pub(crate) fn versions_start(namespace: NamespaceId, key: &[u8]) -> Vec<u8> {
 }
 
 fn escape(key: &[u8], row: &mut Vec<u8>) {
+    // Unlike `split`, this searches a word at a time.
+    if !key.contains(&0) {
+        return row.extend_from_slice(key);
+    }
     for (index, piece) in key.split(|byte| *byte == 0).enumerate() {
         if index > 0 {
             row.extend_from_slice(&[0, 0xff]);

@@ -6,7 +6,7 @@
 use std::{
     sync::atomic::{AtomicUsize, Ordering},
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -14,8 +14,9 @@ use flaredb_proto::v1::{FlareRequest, flare_request::Command};
 use prost::Message as _;
 
 use crate::{
-    EngineError, Entry, NamespaceId, Region,
+    DiskTimer, EngineError, Entry, NamespaceId, Region,
     engine::{IDS, RAW},
+    fingerprint::Fingerprint,
     keys,
     versions::VersionReader,
 };
@@ -25,7 +26,7 @@ const THREADS_MAX: usize = 32;
 const LOOKUPS_MAX: usize = 4096;
 /// How many lookups test whether the disk is slow.
 const PROBES: usize = 32;
-/// Probes that take this long have waited for a disk, which justifies the cost of threads.
+/// Probes that wait this long for the disk justify the cost of threads.
 const SLOW_PROBES: Duration = Duration::from_millis(2);
 
 enum Lookup {
@@ -57,7 +58,7 @@ impl Region {
     fn load_all(&self, mut lookups: Vec<Lookup>) {
         lookups.retain(|lookup| match lookup {
             Lookup::Record(namespace, key) => {
-                self.version_cache().get(&keys::record(*namespace, key)).is_none()
+                self.version_cache().get(Fingerprint::new(*namespace, key)).is_none()
             }
             Lookup::Row(..) => true,
         });
@@ -67,8 +68,8 @@ impl Region {
             let lookup = lookups.get(next.fetch_add(1, Ordering::Relaxed));
             lookup.is_some_and(|lookup| self.load_one(lookup).is_ok())
         };
-        let start = Instant::now();
-        let is_slow = (0..PROBES).any(|_| load_next() && start.elapsed() > SLOW_PROBES);
+        let timer = DiskTimer::start();
+        let is_slow = (0..PROBES).any(|_| load_next() && timer.has_waited(SLOW_PROBES, 1));
         if is_slow {
             let remaining = lookups.len().saturating_sub(next.load(Ordering::Relaxed));
             thread::scope(|scope| {

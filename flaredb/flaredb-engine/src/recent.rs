@@ -5,18 +5,21 @@
 //! RocksDB write and before acknowledging, so it is never older than an acknowledged write.
 
 use std::{
+    borrow::Borrow,
     collections::HashMap,
-    hash::BuildHasher as _,
+    hash::Hash,
     sync::{Arc, PoisonError, RwLock},
 };
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 
+use crate::fingerprint::Fingerprint;
+
 /// Larger rows are not cached, because one would evict thousands of others.
 const ROW_BYTES_MAX: usize = 64 << 10;
-/// Per-row overhead of hash table entries and allocator rounding.
-const ROW_OVERHEAD_BYTES: usize = 112;
+/// A row's share of its hash table, which is between 44% and 88% full.
+const ROW_OVERHEAD_BYTES: usize = 88;
 
 /// The overhead of a value's heap allocation.
 const ALLOCATION_BYTES: usize = 32;
@@ -61,6 +64,18 @@ impl HeapSize for Current {
     }
 }
 
+impl HeapSize for Fingerprint {
+    fn heap_bytes(&self) -> usize {
+        0
+    }
+}
+
+impl HeapSize for Vec<u8> {
+    fn heap_bytes(&self) -> usize {
+        self.len() + ALLOCATION_BYTES
+    }
+}
+
 impl HeapSize for Bytes {
     fn heap_bytes(&self) -> usize {
         self.len() + ALLOCATION_BYTES
@@ -74,24 +89,21 @@ const SHARDS: usize = 16;
 /// searching every SST file that contains the record.
 #[derive(Debug)]
 pub(crate) struct VersionCache {
-    shards: [RwLock<GenerationalCache<Current>>; SHARDS],
-    hasher: RandomState,
+    shards: [RwLock<GenerationalCache<Fingerprint, Current>>; SHARDS],
 }
 
 impl VersionCache {
     fn new(bytes_max: usize) -> Self {
         let shard = |_| RwLock::new(GenerationalCache::new(bytes_max / SHARDS));
-        Self { shards: std::array::from_fn(shard), hasher: RandomState::default() }
+        Self { shards: std::array::from_fn(shard) }
     }
 
-    fn shard(&self, key: &[u8]) -> &RwLock<GenerationalCache<Current>> {
-        let shards = u64::try_from(SHARDS).unwrap_or(1);
-        let index = usize::try_from(self.hasher.hash_one(key) % shards).unwrap_or_default();
-        &self.shards[index]
+    fn shard(&self, key: Fingerprint) -> &RwLock<GenerationalCache<Fingerprint, Current>> {
+        &self.shards[key.shard(SHARDS)]
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Option<Current> {
-        self.shard(key).read().unwrap_or_else(PoisonError::into_inner).get(key).copied()
+    pub(crate) fn get(&self, key: Fingerprint) -> Option<Current> {
+        self.shard(key).read().unwrap_or_else(PoisonError::into_inner).get(&key).copied()
     }
 
     /// Sets the approximate capacity.
@@ -102,8 +114,8 @@ impl VersionCache {
     }
 
     /// Updates an entry. `None` removes it.
-    pub(crate) fn set(&self, key: Vec<u8>, current: Option<Current>) {
-        self.shard(&key).write().unwrap_or_else(PoisonError::into_inner).set(key, current);
+    pub(crate) fn set(&self, key: Fingerprint, current: Option<Current>) {
+        self.shard(key).write().unwrap_or_else(PoisonError::into_inner).set(key, current);
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -123,7 +135,7 @@ impl VersionCache {
 pub(crate) struct RecentWrites {
     pub(crate) strong: Arc<VersionCache>,
     /// Rows of Eventual records.
-    raw: GenerationalCache<Bytes>,
+    raw: GenerationalCache<Vec<u8>, Bytes>,
     bytes_max: usize,
 }
 
@@ -159,48 +171,48 @@ impl RecentWrites {
     }
 }
 
-/// A two-generation cache, indexed by encoded record key.
+/// A two-generation cache.
 #[derive(Debug)]
-pub(crate) struct GenerationalCache<T> {
+pub(crate) struct GenerationalCache<K, T> {
     generation_bytes_max: usize,
-    young: Generation<T>,
+    young: Generation<K, T>,
     /// Replaced by `young` when that is full.
-    old: Generation<T>,
+    old: Generation<K, T>,
 }
 
 #[derive(Debug)]
-struct Generation<T> {
-    rows: HashMap<Vec<u8>, T, RandomState>,
+struct Generation<K, T> {
+    rows: HashMap<K, T, RandomState>,
     bytes: usize,
 }
 
-impl<T> Default for Generation<T> {
+impl<K, T> Default for Generation<K, T> {
     fn default() -> Self {
         Self { rows: HashMap::default(), bytes: 0 }
     }
 }
 
-fn size(key: &[u8], row: &impl HeapSize) -> usize {
-    key.len() + row.heap_bytes() + ROW_OVERHEAD_BYTES
+fn size(key: &impl HeapSize, row: &impl HeapSize) -> usize {
+    key.heap_bytes() + row.heap_bytes() + ROW_OVERHEAD_BYTES
 }
 
-impl<T: HeapSize> Generation<T> {
-    fn put(&mut self, key: Vec<u8>, row: T) {
+impl<K: HeapSize + Hash + Eq, T: HeapSize> Generation<K, T> {
+    fn put(&mut self, key: K, row: T) {
         self.bytes += size(&key, &row);
-        let key_bytes = key.len();
+        let key_bytes = key.heap_bytes();
         if let Some(previous) = self.rows.insert(key, row) {
             self.bytes -= key_bytes + previous.heap_bytes() + ROW_OVERHEAD_BYTES;
         }
     }
 
-    fn remove(&mut self, key: &[u8]) {
+    fn remove(&mut self, key: &K) {
         if let Some(row) = self.rows.remove(key) {
             self.bytes -= size(key, &row);
         }
     }
 }
 
-impl<T: HeapSize> GenerationalCache<T> {
+impl<K: HeapSize + Hash + Eq, T: HeapSize> GenerationalCache<K, T> {
     /// Holds at most about `bytes_max` bytes.
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self { generation_bytes_max: bytes_max / 2, young: Generation::default(), old: Generation::default() }
@@ -210,12 +222,15 @@ impl<T: HeapSize> GenerationalCache<T> {
         self.generation_bytes_max = bytes_max / 2;
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Option<&T> {
+    pub(crate) fn get<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<&T>
+    where
+        K: Borrow<Q>,
+    {
         self.young.rows.get(key).or_else(|| self.old.rows.get(key))
     }
 
     /// Updates an entry. `None` removes it.
-    pub(crate) fn set(&mut self, key: Vec<u8>, row: Option<T>) {
+    pub(crate) fn set(&mut self, key: K, row: Option<T>) {
         match row {
             Some(row) if row.heap_bytes() <= ROW_BYTES_MAX => self.put(key, row),
             _ => {
@@ -225,9 +240,13 @@ impl<T: HeapSize> GenerationalCache<T> {
         }
     }
 
-    fn put(&mut self, key: Vec<u8>, row: T) {
+    fn put(&mut self, key: K, row: T) {
         self.young.put(key, row);
-        if self.young.bytes > self.generation_bytes_max {
+        // A full table would double, and most of that would stay empty.
+        let is_table_full = self.young.rows.len() == self.young.rows.capacity();
+        let bytes_max =
+            if is_table_full { self.generation_bytes_max / 4 * 3 } else { self.generation_bytes_max };
+        if self.young.bytes > bytes_max {
             self.old = std::mem::take(&mut self.young);
         }
     }
@@ -249,6 +268,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::NamespaceId;
 
     proptest! {
         #[test]
@@ -265,20 +285,20 @@ mod tests {
                     let found = cache.get(key);
                     prop_assert!(found.is_none() || found == row.as_ref());
                 }
-                prop_assert!(cache.young.bytes + cache.old.bytes <= 4_000 + 2 * (300 + ALLOCATION_BYTES + ROW_OVERHEAD_BYTES));
+                prop_assert!(cache.young.bytes + cache.old.bytes <= 4_000 + 2 * (300 + 2 * ALLOCATION_BYTES + ROW_OVERHEAD_BYTES));
             }
         }
     }
 
     #[test]
     fn size_returns_to_zero_after_removals() {
-        let mut cache = GenerationalCache::<Bytes>::new(1 << 20);
+        let mut cache = GenerationalCache::<Vec<u8>, Bytes>::new(1 << 20);
         for round in 1_u8..4 {
             (0..100_u8).for_each(|key| cache.set(vec![key], Some(vec![round; 50].into())));
         }
-        assert_eq!(cache.young.bytes, 100 * (1 + 50 + ALLOCATION_BYTES + ROW_OVERHEAD_BYTES));
+        assert_eq!(cache.young.bytes, 100 * (1 + 50 + 2 * ALLOCATION_BYTES + ROW_OVERHEAD_BYTES));
         (0..100_u8).for_each(|key| cache.set(vec![key], None));
-        assert_eq!((cache.young.bytes, cache.get(&[7])), (0, None));
+        assert_eq!((cache.young.bytes, cache.get(&[7][..])), (0, None));
     }
 
     #[test]
@@ -292,8 +312,12 @@ mod tests {
         let mut recent_writes = RecentWrites::new(1 << 20);
         let strong = Current::new(1, b"v");
         let fill = |recent_writes: &RecentWrites| {
-            (0..20_000_u32).for_each(|key| recent_writes.strong.set(key.to_be_bytes().into(), Some(strong)));
-            recent_writes.strong.bytes()
+            let sizes = (0..20_000_u32).map(|key| {
+                recent_writes.strong.set(Fingerprint::new(NamespaceId(1), &key.to_be_bytes()), Some(strong));
+                recent_writes.strong.bytes()
+            });
+            // By then both generations have been replaced.
+            sizes.skip(10_000).max().unwrap()
         };
         let bytes_without_raw = fill(&recent_writes);
         recent_writes

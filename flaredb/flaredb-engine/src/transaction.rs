@@ -122,7 +122,7 @@ impl Transaction<'_> {
     }
 
     /// Inserts a new record at a past version, without recording an event.
-    pub(crate) fn import_record(&mut self, namespace: NamespaceId, key: &[u8], value: Bytes, version: u64) {
+    pub(crate) fn import_record(&mut self, namespace: NamespaceId, key: &Bytes, value: Bytes, version: u64) {
         self.batch.rewritten.insert(namespace);
         let mut growth = Growth::default();
         growth.add(None, Some(key.len() + value.len()));

@@ -1,16 +1,15 @@
 //! Decides when a replica prefetches for `apply`. That decodes every command twice, so it is done only while
-//! batches are slow.
+//! batches wait for the disk.
 
-use std::{
-    cell::Cell,
-    time::{Duration, Instant},
-};
+use std::{cell::Cell, time::Duration};
 
-use flaredb_engine::Entry;
+use flaredb_engine::{DiskTimer, Entry};
 
 /// A batch is slow if it takes this long, plus [`NANOS_PER_BYTE`] for each byte of its commands.
 const BATCH_TIME: Duration = Duration::from_millis(5);
 const NANOS_PER_BYTE: u64 = 100;
+/// A single sleep may be a wait for a lock, and a single read gains nothing from threads.
+const SLEEPS_MIN: u32 = 2;
 /// How many batches are prefetched after a slow one, and after the start.
 const PREFETCHED_BATCHES: u32 = 8;
 
@@ -25,14 +24,14 @@ pub(crate) fn with_prefetch<T>(
     prefetch: impl FnOnce(),
     apply: impl FnOnce() -> T,
 ) -> T {
-    let start = Instant::now();
+    let timer = DiskTimer::start();
     let bytes: usize = entries.iter().filter_map(|entry| entry.command).map(|command| command.len()).sum();
     if bytes > 0 && BATCHES_LEFT.get() > 0 {
         BATCHES_LEFT.set(BATCHES_LEFT.get() - 1);
         prefetch();
     }
     let result = apply();
-    if start.elapsed() > BATCH_TIME + Duration::from_nanos(NANOS_PER_BYTE * bytes as u64) {
+    if timer.has_waited(BATCH_TIME + Duration::from_nanos(NANOS_PER_BYTE * bytes as u64), SLEEPS_MIN) {
         BATCHES_LEFT.set(PREFETCHED_BATCHES);
     }
     result

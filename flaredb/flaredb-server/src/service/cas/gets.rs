@@ -3,7 +3,7 @@
 use std::slice;
 
 use bytes::Bytes;
-use flaredb_engine::{NamespaceId, NamespaceInfo, ReadError, cache_only};
+use flaredb_engine::{NamespaceInfo, Versioned, cache_only};
 use flaredb_proto::{
     limits::GET_BYTES_ENOUGH,
     v1::{GetManyRequest, GetManyResponse, GetRequest, GetResponse},
@@ -75,7 +75,7 @@ fn read_cached(
     if namespace.id == PLACEHOLDER {
         return Ok(Some(GetResponse { revision: namespace.revision, ..GetResponse::default() }));
     }
-    let result = cache_only(|| read(&region.state, namespace.id, key)).transpose();
+    let result = cache_only(|| region.state.get(namespace.id, key).map(to_response)).transpose();
     result.map_err(|error| RequestError::from_read_error(&namespace.name, error))
 }
 
@@ -91,12 +91,12 @@ async fn read_uncached(
         let state = region.state.clone();
         let id = namespace.id;
         let part = part.to_vec();
-        parts.push(spawn_blocking_read(&namespace.name, move || read_part(&state, id, &part)));
+        parts.push(spawn_blocking_read(&namespace.name, move || state.get_many(id, &part, GET_BYTES_ENOUGH)));
     }
     let mut reads = Vec::with_capacity(keys.len());
     for part in try_join_all(parts).await? {
         let is_cut_short = part.len() < part_len;
-        reads.extend(part);
+        reads.extend(part.into_iter().map(to_response));
         if is_cut_short {
             break;
         }
@@ -106,33 +106,9 @@ async fn read_uncached(
     Ok(reads)
 }
 
-fn read_part(
-    state: &flaredb_engine::Region,
-    namespace: NamespaceId,
-    keys: &[Bytes],
-) -> Result<Vec<GetResponse>, ReadError> {
-    let mut reads = Vec::with_capacity(keys.len());
-    let mut bytes = 0;
-    for key in keys {
-        let response = read(state, namespace, key)?;
-        bytes += response.value.len();
-        reads.push(response);
-        if bytes >= GET_BYTES_ENOUGH {
-            break;
-        }
-    }
-    Ok(reads)
-}
-
-/// Reads a key from the local replica. The caller must have waited for a read index.
-fn read(
-    state: &flaredb_engine::Region,
-    namespace: NamespaceId,
-    key: &[u8],
-) -> Result<GetResponse, ReadError> {
-    let (record, revision) = state.get(namespace, key)?;
-    Ok(match record {
+fn to_response((record, revision): (Option<Versioned>, u64)) -> GetResponse {
+    match record {
         None => GetResponse { revision, ..GetResponse::default() },
         Some(record) => GetResponse { found: true, value: record.value, version: record.version, revision },
-    })
+    }
 }
