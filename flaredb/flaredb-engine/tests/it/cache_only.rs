@@ -48,3 +48,15 @@ fn prefetch_caches_the_record_and_writes_nothing() {
 
     assert_eq!(cache_only(|| store.get("key")), Some(Some(("value".to_owned(), 1))));
 }
+
+#[test]
+fn get_many_matches_single_gets_and_stops_after_enough_bytes() {
+    let mut store = reopen(flushed_store());
+    store.apply(put("recent", "other", 0));
+    let keys = ["absent", "key", "recent", "key"].map(Into::into);
+
+    let reads = store.region.get_many(NAMESPACE, &keys, usize::MAX).unwrap();
+
+    assert_eq!(reads, keys.each_ref().map(|key| store.region.get(NAMESPACE, key).unwrap()));
+    assert_eq!(store.region.get_many(NAMESPACE, &keys, 5).unwrap(), reads[..2]);
+}
