@@ -1,5 +1,6 @@
 //! `KvCas` and `KvReads`: linearizable, versioned records of Strong namespaces.
 
+mod get_pool;
 mod gets;
 
 use std::{pin::Pin, sync::Arc};

@@ -1,4 +1,4 @@
-//! Point reads. Cached records are read on the calling task, and all others on the blocking pool.
+//! Point reads. Cached records are read on the calling task, and all others on a thread pool.
 
 use std::slice;
 
@@ -10,10 +10,10 @@ use flaredb_proto::{
 };
 use futures::future::try_join_all;
 
+use super::get_pool;
 use crate::{
     default_namespace::PLACEHOLDER,
     region::{Region, check_not_moved},
-    service::spawn_blocking_read,
     status::RequestError,
 };
 
@@ -91,10 +91,11 @@ async fn read_uncached(
         let state = region.state.clone();
         let id = namespace.id;
         let part = part.to_vec();
-        parts.push(spawn_blocking_read(&namespace.name, move || state.get_many(id, &part, GET_BYTES_ENOUGH)));
+        parts.push(get_pool::run(move || state.get_many(id, &part, GET_BYTES_ENOUGH)));
     }
     let mut reads = Vec::with_capacity(keys.len());
     for part in try_join_all(parts).await? {
+        let part = part.map_err(|error| RequestError::from_read_error(&namespace.name, error))?;
         let is_cut_short = part.len() < part_len;
         reads.extend(part.into_iter().map(to_response));
         if is_cut_short {
