@@ -77,7 +77,7 @@ fn interrupted_installation_resumes_on_restart() {
     let last_applied = Some(LogId::new(CommittedLeaderId { term: 1, node_id: 1 }, 6));
     let seal = || {
         let mut spool = SpoolWriter::create(dir.path().join("spool")).unwrap();
-        spool.write(&Bytes::from_static(b"\0\0\0\x03new")).unwrap();
+        spool.write(&Bytes::from_static(b"\0\0\0\x03new"), false).unwrap();
         let state = HostState { last_applied, ..HostState::default() };
         spool.finish().unwrap().seal(1, &state).unwrap();
     };

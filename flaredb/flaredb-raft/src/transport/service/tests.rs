@@ -206,7 +206,7 @@ async fn pipelined_chunks_are_stored_in_order() {
     let early = send_chunk(service, pipelined(chunk(5, 2, b"two", true)));
     let late = send_chunk(service, pipelined(chunk(5, 1, b"one", false)));
 
-    assert_eq!(futures::future::join(early, late).await, ((3, true), (2, false)));
+    assert_eq!(future::join(early, late).await, ((3, true), (2, false)));
     assert_eq!(fixture.journal.commands(), ["zero", "one", "two"]);
     fixture.node.shutdown().await;
 }
