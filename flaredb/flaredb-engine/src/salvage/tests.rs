@@ -124,13 +124,13 @@ fn intact_database_is_copied_exactly() {
 fn damaged_blocks_cost_only_their_own_rows() {
     let fixture = Fixture::new();
     flip(&fixture.tables[0], 100_000);
-    flip(&fixture.tables[0], 135_000);
+    flip(&fixture.tables[0], 108_750);
 
     let (records, damage) = fixture.copy(Tables::Listed).unwrap();
 
     assert_eq!(damage.records.len(), 2, "the block between them is intact: {damage:?}");
     let wrong = fixture.wrong_keys(&records, &damage);
-    assert!((16..=24).contains(&wrong.len()), "{wrong:?}");
+    assert!((4..=6).contains(&wrong.len()), "{wrong:?}");
     assert!(wrong.iter().all(|key| !records.contains_key(key)));
     assert!((30..270).step_by(3).all(|number| !wrong.contains(&key(number))), "the newer table is intact");
 }
