@@ -263,6 +263,7 @@ fn help_shows_examples() {
           lb       Manage load balancers, listeners, pools and members
           dns      Manage DNS zones and records
           storage  Manage object storage: buckets, objects, access keys and disks
+          db       Manage key-value namespaces in FlareDB, and their records
 
         Access commands:
           project  Manage projects, each with its own buckets, load balancers, networks and instances
