@@ -25,6 +25,7 @@ function typeOf(schema, isInput) {
   if (schema.$ref) return identifier(schema.$ref);
   if (schema.enum) return schema.enum.map((/** @type {string} */ value) => `"${value}"`).join(" | ");
   if (schema.type === "array") return `(${typeOf(schema.items, isInput)})[]`;
+  if (schema.type === "object" && !schema.additionalProperties) return "Record<string, unknown>";
   if (schema.type === "object") return `Record<string, ${typeOf(schema.additionalProperties, isInput)}>`;
   if (schema.type === "integer") return "number";
   if (schema.format?.endsWith("int64")) return isInput ? "Int64 | number" : "Int64";
