@@ -156,23 +156,23 @@ impl<'a> Batch<'a> {
         end: &[u8],
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, Bytes)>, EngineError> {
-        let mut merged: Overlay = BTreeMap::new();
+        let mut merged = BTreeMap::new();
         let empty = Overlay::new();
         let overlay = self.overlays.get(family).unwrap_or(&empty);
         let mode = rocksdb::IteratorMode::From(start, rocksdb::Direction::Forward);
-        // Read extra rows, because the overlay may delete some.
-        let read_limit = limit.saturating_add(overlay.len());
         let options = Engine::total_order_before(end.to_vec());
         for item in self.engine.db.iterator_cf_opt(self.engine.family(family)?, options, mode) {
             let (key, row) = item?;
-            if merged.len() >= read_limit || self.in_removed_namespace(family, &key) {
+            if merged.len() >= limit || self.in_removed_namespace(family, &key) {
                 break;
             }
-            merged.insert(key.into_vec(), Some(Bytes::from(row.into_vec())));
+            if !overlay.contains_key(&*key) {
+                merged.insert(key.into_vec(), Bytes::from(row.into_vec()));
+            }
         }
         let range = overlay.range(start.to_vec()..end.to_vec());
-        merged.extend(range.map(|(key, row)| (key.clone(), row.clone())));
-        Ok(merged.into_iter().filter_map(|(key, row)| Some((key, row?))).take(limit).collect())
+        merged.extend(range.filter_map(|(key, row)| row.clone().map(|row| (key.clone(), row))).take(limit));
+        Ok(merged.into_iter().take(limit).collect())
     }
 
     pub(crate) fn engine(&self) -> &'a Engine {

@@ -40,6 +40,12 @@ pub trait Commands: std::fmt::Debug + Send + Sync + 'static {
     /// Loads what [`Commands::apply`] will read into the cache. Called only while applying is slow.
     fn prefetch(&self, _entries: &[Entry<'_>]) {}
 
+    /// Whether a command changes far more than its size suggests. It ends its batch, so that a lagging replica
+    /// does not collect hundreds of them in one write.
+    fn is_heavy(&self, _command: &[u8]) -> bool {
+        false
+    }
+
     /// Whether an encoded command is small and frees space, so that it is admitted on a full disk.
     fn makes_room(&self, _command: &[u8]) -> bool {
         false
@@ -99,7 +105,7 @@ impl<C: Commands> StateMachine for Replica<C> {
     }
 
     fn ends_batch(&self, command: &[u8]) -> bool {
-        audit::is_audit(command)
+        audit::is_audit(command) || self.commands.is_heavy(command)
     }
 
     fn command_after_loss(&self) -> Option<Bytes> {

@@ -64,6 +64,10 @@ impl Commands for FlareCommands {
         self.0.prefetch(entries);
     }
 
+    fn is_heavy(&self, command: &[u8]) -> bool {
+        is_compaction(command)
+    }
+
     fn makes_room(&self, command: &[u8]) -> bool {
         let command = FlareRequest::decode(command).ok().and_then(|request| request.command);
         command.is_some_and(|command| reclaims_space(&command) || budget::is_deletion(&self.0, &command))
@@ -387,6 +391,16 @@ fn quota_error(namespace: &NamespaceInfo, message: &str) -> RequestError {
     RequestError::Quota { namespace: namespace.name.clone(), quota, limit }
 }
 
+fn is_compaction(command: &[u8]) -> bool {
+    // Nearly all writes are longer, and need not be decoded.
+    const BYTES_MAX: usize = 32;
+    command.len() <= BYTES_MAX
+        && matches!(
+            FlareRequest::decode(command),
+            Ok(FlareRequest { command: Some(Command::CompactHistory(_)) })
+        )
+}
+
 /// True for the small commands that an operator uses to reclaim space by deleting or moving data.
 fn reclaims_space(command: &Command) -> bool {
     match command {
@@ -433,4 +447,21 @@ fn read_failed(error: ReadError) -> RequestError {
 /// Returns the error for a state machine response of the wrong kind.
 pub(crate) fn unexpected_outcome(operation: &str) -> RequestError {
     RequestError::Storage(format!("unexpected state machine response to {operation}").into())
+}
+
+#[cfg(test)]
+mod tests {
+    use flaredb_proto::v1::{CasPut, CompactHistory};
+
+    use super::*;
+
+    #[test]
+    fn longest_compaction_is_recognized() {
+        let encode = |command| FlareRequest { command: Some(command) }.encode_to_vec();
+        let longest =
+            CompactHistory { namespace_id: u32::MAX, revision: u64::MAX, ids_revision: Some(u64::MAX) };
+
+        assert!(is_compaction(&encode(Command::CompactHistory(longest))));
+        assert!(!is_compaction(&encode(Command::CasPut(CasPut::default()))));
+    }
 }

@@ -16,7 +16,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   113 faults::flaredb_stays_consistent_under_faults "root ip nft strace curl qemu-system-x86_64 qemu-img" timed exclusive,
     Full Flaredb    15 faults::dead_node_is_replaced_under_load "root ip nft curl" exclusive,
     Full Flaredb   405 faults::flaredb_survives_every_fault "root ip nft strace curl qemu-system-x86_64 qemu-img" timed exclusive,
-    Full Flaredb  1200 faults::twenty_million_records_survive_slow_reads_and_a_replacement "root ip nft curl" exclusive,
+    Full Flaredb  2310 faults::twenty_million_records_survive_slow_reads_and_a_replacement "root ip nft curl" exclusive,
     Full Flaredb    28 leaders::no_write_is_lost_when_the_leader_is_killed_twenty_times_under_64_writers "" timed exclusive,
     Full Flaredb    21 mixed_versions::mixed_cluster_elects_transfers_changes_members_and_sends_snapshots "root ip curl git jq" exclusive,
     Full Flaredb    97 overload::tenfold_overload_is_shed_without_losing_throughput "" timed exclusive,
