@@ -11,7 +11,7 @@ use flaredb_proto::v1::{
     CollectTombstones, CompactHistory, NamespaceMode, flare_request::Command, flare_response::Outcome,
 };
 use photon_runtime::aligned_interval;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::{
     config::StorageConfig,
@@ -32,6 +32,9 @@ const EXPIRED_IDS_MIN: u64 = 1_000;
 const TRIM_SLACK_BYTES: u64 = 64 << 10;
 /// Exceeds a member's largest batch. The leader frees a greater excess, such as after a resize.
 const TRIM_BYTES_MAX: u64 = 4 << 20;
+
+/// The longest pause between two commands of one compaction.
+const COMPACTION_PAUSE_MAX: Duration = Duration::from_millis(25);
 
 /// Periodically compacts history and collects tombstones while this node leads `region`. Runs until the
 /// future is dropped.
@@ -121,6 +124,7 @@ async fn compact(
 ) -> Result<(), RequestError> {
     let mut previous_oldest = None;
     loop {
+        let started = Instant::now();
         let command = CompactHistory { namespace_id, revision, ids_revision: Some(ids_revision) };
         match region.propose_via(route, Command::CompactHistory(command)).await? {
             // In format 1, the remainder of a very large revision stays until the cluster is upgraded.
@@ -131,6 +135,8 @@ async fn compact(
             // The compaction is complete, or was rejected because the namespace has been deleted.
             _ => return Ok(()),
         }
+        // A follower applies no faster than the leader, so without pauses it would never catch up.
+        sleep(started.elapsed().min(COMPACTION_PAUSE_MAX)).await;
     }
 }
 
