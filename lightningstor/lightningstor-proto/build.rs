@@ -7,6 +7,7 @@ use prost::Message as _;
 fn main() -> Result<(), Box<dyn Error>> {
     let files = [
         "photon/lightningstor/v1/lightningstor.proto",
+        "photon/lightningstor/v1/bucket_requests.proto",
         "photon/lightningstor/v1/isolation.proto",
         "photon/lightningstor/v1/peers.proto",
         "photon/lightningstor/v1/placement.proto",

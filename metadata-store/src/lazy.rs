@@ -16,6 +16,11 @@ use crate::{
 /// The initial and maximum delay between attempts to open the backend.
 pub(crate) const OPEN_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 
+tokio::task_local! {
+    /// A store, and the substitute that the current task uses for it.
+    static INTERCEPTED: (LazyStore, Arc<dyn MetadataStore>);
+}
+
 /// A service's handle to a backend that may not be open yet. Clones share the backend.
 #[derive(Clone, Default)]
 pub struct LazyStore {
@@ -80,8 +85,35 @@ impl LazyStore {
         self.backend.wait().await;
     }
 
-    fn backend(&self) -> Result<&dyn MetadataStore, StoreError> {
-        self.backend.get().map(Arc::as_ref).ok_or_else(|| StoreError::unavailable(NotOpen))
+    /// Runs `future`, and sends its operations on this store and its clones to `substitute`. Tasks that it
+    /// spawns are not affected.
+    pub fn intercept<F: Future>(
+        &self,
+        substitute: Arc<dyn MetadataStore>,
+        future: F,
+    ) -> impl Future<Output = F::Output> + use<F> {
+        INTERCEPTED.scope((self.clone(), substitute), future)
+    }
+
+    /// Whether the current task runs within [`Self::intercept`].
+    pub fn is_intercepted(&self) -> bool {
+        self.substitute().is_some()
+    }
+
+    /// Returns the store to which the current task's operations go.
+    ///
+    /// # Errors
+    /// [`StoreError::Unavailable`] until the backend is open.
+    pub fn backend(&self) -> Result<Arc<dyn MetadataStore>, StoreError> {
+        let backend = self.substitute().or_else(|| self.backend.get().cloned());
+        backend.ok_or_else(|| StoreError::unavailable(NotOpen))
+    }
+
+    fn substitute(&self) -> Option<Arc<dyn MetadataStore>> {
+        let substitute = INTERCEPTED.try_with(|(store, substitute)| {
+            Arc::ptr_eq(&store.backend, &self.backend).then(|| Arc::clone(substitute))
+        });
+        substitute.ok().flatten()
     }
 }
 

@@ -21,6 +21,8 @@ metadata_store::declare_records! {
     DOMAINS = "domains", RollBack, Restore;
     /// `<project id>`: a project's budget in FlareDB. A restore in place keeps it, like the project's namespaces.
     DATABASE_BUDGETS = "database-budgets/", Keep, Restore;
+    /// `<project id>`: the project files that created the namespaces in FlareDB.
+    DATABASE_DECLARATIONS = "database-declarations/", Keep, Restore;
     /// `<SHA-256>`: a join token's limits and permissions.
     JOIN_TOKENS = "join-tokens/", Keep, Discard;
     /// `<number>`: a node. Numbers are never reused. A new host removes the lost nodes, and joins.

@@ -13,6 +13,8 @@
 //! Between services, a [`Holder`] names the owner or user of a resource, and [`Cleanups`] stores the work that a
 //! commit causes in another service.
 //!
+//! For project files, [`declarations`] records which file created a resource, and checks changes in dry runs.
+//!
 //! # Invariants
 //! - A change commits atomically, and only if the records that it compares are unchanged. Otherwise it is
 //!   recomputed.
@@ -32,6 +34,7 @@ mod checkpoint;
 mod cleanups;
 mod clock;
 mod config;
+pub mod declarations;
 mod deprecated;
 mod desired_state;
 mod error;

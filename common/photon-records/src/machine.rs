@@ -73,18 +73,21 @@ pub async fn report_status_as<S, M: Machine>(
         takeover.turn().await
     };
     let Some(_turn) = draining.run_until_cancelled(startup).await else { return };
-    let mut delay = interval;
+    let mut backoff_factor = 1;
+    let mut retry_delay = Duration::ZERO;
     loop {
         let status_record = to_record(&status.borrow_and_update()).stamped(unix_ms());
         if let Err(error) = put(&key, &status_record, &store).await {
             tracing::warn!(error = %chain(error.as_ref()), "could not report this node's status");
             status.mark_changed();
+            retry_delay = (retry_delay * 2).clamp(interval, interval * BACKOFF_FACTOR_MAX);
+        } else {
+            retry_delay = Duration::ZERO;
         }
         // Only the wait is cancellable. A cancelled write could be applied after the final one.
         let next_report = async {
-            sleep(delay).await;
-            let changed_again = status.has_changed().unwrap_or_default();
-            delay = if changed_again { (interval * BACKOFF_FACTOR_MAX).min(delay * 2) } else { interval };
+            sleep(retry_delay).await;
+            backoff_factor = pause(status.clone(), interval, backoff_factor).await;
             let status_changed = async {
                 if status.changed().await.is_err() {
                     // The sender is gone, so the status will not change again.
@@ -107,6 +110,21 @@ pub async fn report_status_as<S, M: Machine>(
     }
 }
 
+/// Waits for up to `factor` intervals, and returns the next factor.
+///
+/// An interval without a change ends the backoff. A client that waits for each report before its next change
+/// would otherwise look like a burst, and wait for the longest delay every time.
+async fn pause<S>(mut recent: watch::Receiver<S>, interval: Duration, factor: u32) -> u32 {
+    for _ in 0..factor {
+        sleep(interval).await;
+        if !recent.has_changed().unwrap_or_default() {
+            return 1;
+        }
+        recent.mark_unchanged();
+    }
+    (factor * 2).min(BACKOFF_FACTOR_MAX)
+}
+
 /// Waits until the record has been deleted.
 async fn wait_until_deleted(key: &str, store: &LazyStore) {
     loop {
@@ -126,4 +144,38 @@ async fn commit(write: Write, store: &LazyStore) -> Result<(), BoxError> {
     let commit = Commit { writes: vec![write], ..Commit::default() };
     timeout(WRITE_TIMEOUT, store.commit(commit)).await??;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    const INTERVAL: Duration = Duration::from_millis(100);
+
+    #[tokio::test(start_paused = true)]
+    async fn single_change_ends_the_backoff() {
+        let (sender, status) = watch::channel(());
+        let start = Instant::now();
+        sender.send_replace(());
+
+        assert_eq!(pause(status, INTERVAL, BACKOFF_FACTOR_MAX).await, 1);
+        assert_eq!(start.elapsed(), 2 * INTERVAL);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn continuous_changes_extend_the_backoff() {
+        let (sender, status) = watch::channel(());
+        let changes = async {
+            for _ in 0..20 {
+                sender.send_replace(());
+                sleep(INTERVAL / 4).await;
+            }
+        };
+
+        let (factor, ()) = tokio::join!(pause(status, INTERVAL, 4), changes);
+
+        assert_eq!(factor, 8);
+    }
 }

@@ -16,7 +16,7 @@ use futures::future::try_join_all;
 use metadata_store::{LazyStore, Scan, StoreError};
 use photon_runtime::feature_level::FeatureGate;
 
-use crate::{CommitError, Countable, QuotaUsage, Transaction, scan_all};
+use crate::{CommitError, Countable, QuotaUsage, Transaction, declarations::dry_run, scan_all};
 
 const SCANS_PER_LIMIT: u64 = 32;
 /// Updates up to this growth pass at the limit, because stopping or deleting a resource can enlarge its
@@ -164,6 +164,10 @@ impl MetadataBudget {
         usage: &mut QuotaUsage<C>,
         is_trusted: bool,
     ) -> Result<(), CommitError> {
+        // The sizes that a dry run measures must not decide about real changes.
+        let private =
+            dry_run::local(|| Self { estimates: Arc::default(), scans: Arc::default(), ..self.clone() });
+        let budget = private.as_ref().unwrap_or(self);
         if !self.is_active(usage) {
             return Ok(());
         }
@@ -171,7 +175,7 @@ impl MetadataBudget {
         if growth.records > 0 && self.gate.is_some() {
             usage.activate_budgets();
         }
-        let estimate = self.record_growth(project, growth);
+        let estimate = budget.record_growth(project, growth);
         if growth.records == 0 && (growth.bytes == 0 || is_trusted) {
             return Ok(());
         }
@@ -192,10 +196,10 @@ impl MetadataBudget {
         if fits_estimate {
             return Ok(());
         }
-        let quotas = self.quotas(transaction.store(), project, usage).await?;
+        let quotas = budget.quotas(transaction.store(), project, usage).await?;
         let [records, bytes] = quotas.map(|quota| quota.used);
         let estimate = Estimate { measured: Some(Size { records, bytes }), added: growth };
-        self.estimates().insert(project.to_owned(), estimate);
+        budget.estimates().insert(project.to_owned(), estimate);
         for quota in quotas {
             let added = growth.get(quota.kind);
             if added > 0 && quota.used + added > ceiling(quota.kind, quota.limit) {

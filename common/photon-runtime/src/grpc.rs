@@ -21,6 +21,7 @@ mod error_details;
 mod json;
 mod linger;
 mod listener;
+mod local;
 mod metrics;
 mod oversized;
 mod protocol;
@@ -29,7 +30,7 @@ mod router;
 mod service;
 mod slots;
 
-use std::{collections::BTreeSet, convert::Infallible, fmt};
+use std::{collections::BTreeSet, convert::Infallible, fmt, sync::Arc};
 
 use http::{Request, Response};
 use http_body::Body as HttpBody;
@@ -39,6 +40,7 @@ use tower::Service;
 pub use self::{
     api::openapi,
     descriptors::{DescriptorError, RpcPath, rpc_paths},
+    local::LocalRpc,
 };
 pub(crate) use self::{
     call::Dispatcher,
@@ -48,7 +50,7 @@ pub(crate) use self::{
     protocol::code_name,
     router::{Router, RouterError},
 };
-use self::{json::JsonPaths, service::Handler};
+use self::{json::JsonPaths, local::Variant, service::Handler};
 use crate::errors::BoxError;
 
 /// The gRPC services of a port. Health and reflection are added automatically.
@@ -57,7 +59,8 @@ use crate::errors::BoxError;
 /// [`ServerConfig::message_size_max`](crate::ServerConfig::message_size_max).
 #[derive(Default)]
 pub struct GrpcServer {
-    services: Vec<(&'static str, Box<dyn Handler>)>,
+    services: Vec<(&'static str, Arc<dyn Handler>)>,
+    variants: Vec<Variant>,
     descriptors: Vec<&'static [u8]>,
     /// The names of the services that are not part of the public API.
     internal: BTreeSet<&'static str>,
@@ -134,7 +137,7 @@ impl GrpcServer {
         S: NamedService + Clone + Send + Sync + 'static,
         B: HttpBody<Data = bytes::Bytes, Error: Into<BoxError>> + Send + 'static,
     {
-        self.services.push((S::NAME, service::handler(service)));
+        self.services.push((S::NAME, service::handler(service).into()));
         self
     }
 

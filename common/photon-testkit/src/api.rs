@@ -7,7 +7,13 @@ use photon_runtime::{
 };
 use tempfile::TempDir;
 use tokio::time::timeout;
-use tonic::{Code, Request, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
+use tonic::{
+    Code, Request, Status,
+    client::Grpc,
+    codegen::http::uri::PathAndQuery,
+    service::{Interceptor, interceptor::InterceptedService},
+    transport::Channel,
+};
 use tonic_prost::ProstCodec;
 
 use crate::{TIMEOUT, members::MemberTokens};
@@ -78,6 +84,20 @@ impl ApiServer {
         let mut readiness = process.health().watch();
         timeout(TIMEOUT, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
         Self { process, channel, admin: files.admin, _dir: files.dir }
+    }
+
+    /// Returns a connection whose calls carry `token`.
+    pub fn channel_for(
+        &self,
+        token: &Token,
+    ) -> InterceptedService<Channel, impl Interceptor + Clone + use<>> {
+        let token = token.clone();
+        let authorize = move |mut request: Request<()>| {
+            let bearer = format!("Bearer {}", token.expose()).parse().unwrap();
+            request.metadata_mut().insert("authorization", bearer);
+            Ok::<_, Status>(request)
+        };
+        InterceptedService::new(self.channel.clone(), authorize)
     }
 
     /// Stops the server, and asserts that no task failed.

@@ -6,6 +6,7 @@ pub(crate) mod acme;
 mod addresses;
 mod balancers;
 mod certificates;
+mod declarations;
 mod errors;
 mod listeners;
 mod members;

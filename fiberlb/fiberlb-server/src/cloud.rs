@@ -2,6 +2,7 @@
 
 pub(crate) mod membership;
 pub(crate) mod references;
+mod stand_ins;
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -11,7 +12,7 @@ use std::{
 
 use flashdns_proto::v1::{SetAcmeChallengeRequest, owned_names_client::OwnedNamesClient};
 use photon_addresses::{channel, dns::Publisher};
-use photon_records::Holder;
+use photon_records::{Holder, declarations::dry_run};
 use photon_runtime::{ConfigError, Context};
 use plasmavmc_proto::v1::{ResolvePortsRequest, ResolvePortsResponse, groups_client::GroupsClient};
 use prismnet_proto::{
@@ -84,6 +85,7 @@ impl Cloud {
             let result = self.hosts()?.resolve_members(request).await;
             members.extend(into_message("PrismNET", result)?.members);
         }
+        stand_ins::resolve(queries, &mut members);
         Ok(members)
     }
 
@@ -97,6 +99,9 @@ impl Cloud {
         let channel = self.instances.clone().ok_or_else(|| {
             Status::failed_precondition("instances and groups need the setting instances_api")
         })?;
+        if let Some(response) = stand_ins::ports(instance, group) {
+            return Ok(response);
+        }
         let request = ResolvePortsRequest {
             project: project.to_owned(),
             instance: instance.to_owned(),
@@ -111,6 +116,9 @@ impl Cloud {
         request: CreateVipRequest,
         name: &str,
     ) -> Result<(IpAddr, VipRecord), Status> {
+        if dry_run::skips("the load balancer's address in the subnet") {
+            return Ok((parse(&request.alias)?, stand_ins::vip(&request)));
+        }
         let holder = Holder::new(SERVICE, Kind::Balancer.display_name(), &request.load_balancer_id, name);
         let request = holder.owning(true).request(request);
         let vip = into_message("PrismNET", self.hosts()?.create_vip(request).await)?;
@@ -147,6 +155,9 @@ impl Cloud {
     }
 
     pub(crate) async fn delete_vip(&self, project: &str, balancer: Uuid) -> Result<(), Status> {
+        if stand_ins::defers_vip_deletion(project, balancer) {
+            return Ok(());
+        }
         let request =
             DeleteVipRequest { project: project.to_owned(), load_balancer_id: balancer.to_string() };
         into_message("PrismNET", self.hosts()?.delete_vip(request).await).map(drop)

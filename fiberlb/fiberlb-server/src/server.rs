@@ -255,7 +255,7 @@ fn grpc_server(
 ) -> GrpcServer {
     let usage = Arc::new(usage);
     let api = Arc::new(api);
-    GrpcServer::new()
+    let server = GrpcServer::new()
         .descriptors(FILE_DESCRIPTOR_SET)
         .service(RequestsServer::new(RequestsApi::new(&traffic)).max_decoding_message_size(message_bytes_max))
         .service(TrafficServer::new(traffic).max_decoding_message_size(message_bytes_max))
@@ -272,5 +272,6 @@ fn grpc_server(
         .service(AcmeCasServer::new(acme).max_decoding_message_size(message_bytes_max))
         .service(MachinesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(SharingServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
-        .service(ProjectsServer::from_arc(api).max_decoding_message_size(message_bytes_max))
+        .service(ProjectsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max));
+    api.serve_declarations(server)
 }

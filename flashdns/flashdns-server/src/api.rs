@@ -4,6 +4,7 @@
 //! The handlers hold no business logic, and read only zone conditions and warnings from the data plane.
 
 mod changes;
+mod declarations;
 mod dnssec;
 mod dnssec_keys;
 mod host_names;
@@ -25,6 +26,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use flashdns_core::{Name, Zone};
 use metadata_store::Version;
 use photon_projects::Projects;
+use photon_records::declarations::dry_run;
 use photon_runtime::{
     Action, Principal, authorize_zone,
     feature_level::{APPLICATIONS, FeatureGate, OWNERS, PROJECT_ISOLATION},
@@ -163,7 +165,9 @@ impl Api {
     }
 
     async fn settle_delegations(&self) {
-        self.delegations.settle(&self.directory).await;
+        if !dry_run::is_active() {
+            self.delegations.settle(&self.directory).await;
+        }
     }
 
     async fn wait_served(&self, zone: &ZoneName, version: Version) {
@@ -171,7 +175,7 @@ impl Api {
     }
 
     async fn wait_served_with_timeout(&self, zone: &ZoneName, version: Version, timeout: Duration) {
-        if !self.serving_status.wait_for(zone, version, timeout).await {
+        if !dry_run::is_active() && !self.serving_status.wait_for(zone, version, timeout).await {
             tracing::warn!(version = version.0, "change is committed but not served yet");
         }
     }

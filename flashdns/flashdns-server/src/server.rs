@@ -266,8 +266,9 @@ fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
     let zones = ZonesServer::new(ZonesApi(api.clone())).max_decoding_message_size(message_bytes_max);
     let restores =
         ZoneRestoresServer::new(ZonesApi(api.clone())).max_decoding_message_size(message_bytes_max);
-    let record_sets = RecordSetsServer::new(RecordSetsApi(api)).max_decoding_message_size(message_bytes_max);
-    GrpcServer::new()
+    let record_sets =
+        RecordSetsServer::new(RecordSetsApi(api.clone())).max_decoding_message_size(message_bytes_max);
+    let server = GrpcServer::new()
         .descriptors(FILE_DESCRIPTOR_SET)
         .streams(STREAMS)
         .service(zones)
@@ -278,5 +279,6 @@ fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
         .service(hosts)
         .service(lookups)
         .service(restores)
-        .service(dnssec_keys)
+        .service(dnssec_keys);
+    Arc::new(api).serve_declarations(server)
 }

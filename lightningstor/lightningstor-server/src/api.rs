@@ -4,8 +4,10 @@
 //! for operators only ([`authorize_operator()`]), except the signing keys that other services request
 //! ([`signing_keys`]).
 
+mod bucket_requests;
 mod buckets;
 mod budgets;
+mod declarations;
 mod disks;
 mod doctor;
 mod key_imports;
@@ -28,6 +30,7 @@ use lightningstor_proto::v1::{
 };
 use metadata_store::{Compare, MetadataStore as _, Record, StoreError, Token, Version, Write};
 use photon_projects::{Grant, Project, Projects, SYSTEM_PROJECT, ownership::Ownership};
+use photon_records::declarations::current_mark;
 use photon_runtime::{
     Action, Resource, UserRef, authorize, errors::chain, feature_level::FeatureGate, principal,
 };
@@ -116,8 +119,12 @@ impl Api {
         let record = self.new_key_record(creator, request, scope, &id, &secret).await?;
         let kind = if record.is_viewers { Kind::ViewersKey } else { Kind::AccessKey };
         let change = key_creation(&id, &record)?;
-        let result = self.objects.quota_usage.commit_create(&record.project, kind, &change).await;
-        result.map_err(|error| commit_status(&error))?;
+        if let Some(mark) = current_mark() {
+            self.commit_named_key(&record, &mark, kind, &change).await?;
+        } else {
+            let result = self.objects.quota_usage.commit_create(&record.project, kind, &change).await;
+            result.map_err(|error| commit_status(&error))?;
+        }
         Ok(Response::new(CreateAccessKeyResponse {
             key: Some(self.key_to_proto(&id, record)),
             secret_key: secret,

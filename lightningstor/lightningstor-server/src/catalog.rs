@@ -14,6 +14,7 @@ use std::{sync::Arc, time::Duration};
 
 use lightningstor_policy::Policy;
 use metadata_store::{Cache, CacheLimits, MetadataStore, Record, StoreError, Version};
+use photon_records::declarations::dry_run;
 use photon_runtime::{SealingError, SealingKeys};
 use ring::digest::{SHA256, digest};
 
@@ -91,7 +92,9 @@ impl Catalog {
     pub(crate) async fn bucket(&self, name: &str) -> Result<Option<Bucket>, StoreError> {
         let key = keys::bucket(name);
         match self.0.buckets.snapshot().get(&key) {
-            Some(entry) if self.is_bucket_cache_current() => self.decode_bucket(name, entry).map(Some),
+            Some(entry) if self.is_bucket_cache_current() && !self.0.store.is_intercepted() => {
+                self.decode_bucket(name, entry).map(Some)
+            }
             _ => self.fetch_bucket(name).await,
         }
     }
@@ -136,7 +139,9 @@ impl Catalog {
     /// Waits briefly for the bucket cache to reach `version`, so that clients of this process read their own
     /// writes.
     pub(crate) async fn wait_for_bucket_version(&self, version: Version) {
-        self.0.buckets.wait_for(version, CATCH_UP_TIMEOUT).await;
+        if !dry_run::is_active() {
+            self.0.buckets.wait_for(version, CATCH_UP_TIMEOUT).await;
+        }
     }
 
     /// Like [`Self::wait_for_bucket_version`], for a change of buckets, access keys or both.

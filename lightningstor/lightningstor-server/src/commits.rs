@@ -13,6 +13,7 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::Futures
 use metadata_store::{
     Commit, Compare, Conflict, IdempotencyId, MetadataStore as _, StoreError, Version, Write,
 };
+use photon_records::declarations::dry_run;
 use tokio::{
     sync::{mpsc, oneshot},
     task::yield_now,
@@ -87,6 +88,7 @@ struct QueuedChange {
 /// A cloneable handle that submits changes to the [`Committer`].
 #[derive(Debug, Clone)]
 pub(crate) struct Commits {
+    store: ServiceStore,
     queue: mpsc::Sender<QueuedChange>,
     pub(crate) recently_full: RecentlyFull,
     pub(crate) project_quotas: ProjectQuotas,
@@ -98,12 +100,17 @@ impl Commits {
         let (queue, receiver) = mpsc::channel(QUEUE_MAX);
         let rows = (0..IN_FLIGHT_MAX).map(|slot| Rows::new(format!("{name}-{slot}"))).collect();
         let project_quotas = ProjectQuotas::new(store.clone());
-        let committer = Committer { store, receiver, idle_rows: rows, metrics: CommitMetrics::default() };
-        (Self { queue, recently_full: RecentlyFull::default(), project_quotas }, committer)
+        let committer =
+            Committer { store: store.clone(), receiver, idle_rows: rows, metrics: CommitMetrics::default() };
+        (Self { store, queue, recently_full: RecentlyFull::default(), project_quotas }, committer)
     }
 
     /// Commits a change and returns its version.
     pub(crate) async fn commit(&self, change: Change) -> Result<Version, CommitError> {
+        // The committer's task would bypass a declared call's store. Only it can change usage rows, though.
+        if self.store.is_intercepted() && (change.usage.is_empty() || dry_run::is_active()) {
+            return Box::pin(self.commit_in_this_task(change)).await;
+        }
         let shutdown_error =
             || CommitError::Store(Arc::new(StoreError::unavailable("the process is shutting down")));
         let (reply, outcome) = oneshot::channel();
@@ -113,6 +120,15 @@ impl Commits {
             self.recently_full.record_rejection(full.bucket);
         }
         outcome
+    }
+
+    async fn commit_in_this_task(&self, change: Change) -> Result<Version, CommitError> {
+        let Change { compares, nothing_under, writes, .. } = change;
+        let idempotency_id = Some(IdempotencyId::random());
+        match self.store.commit(Commit { compares, nothing_under, writes, idempotency_id }).await {
+            Err(StoreError::Conflict(conflict)) => Err(CommitError::Conflict(conflict)),
+            result => Ok(result?),
+        }
     }
 
     /// Queues a change without waiting for it. It is dropped if the queue is full.

@@ -16,6 +16,7 @@ mod form;
 mod hosts;
 mod identity;
 mod keep_alive;
+mod local;
 mod metering;
 mod names;
 mod normalize;

@@ -166,7 +166,8 @@ impl Service for LightningStor {
             &context,
         )?;
         let credentials_gate = context.feature_gate(photon_runtime::feature_level::USER_CREDENTIALS);
-        let api = Api::new(objects.clone(), projects.clone(), endpoint, &config.s3, credentials_gate);
+        let api =
+            Arc::new(Api::new(objects.clone(), projects.clone(), endpoint, &config.s3, credentials_gate));
         let buckets = BucketsApi {
             objects: objects.clone(),
             projects: projects.clone(),
@@ -179,13 +180,21 @@ impl Service for LightningStor {
             configured_code: blocks.configured_code(),
             leader_contact: peer_reached,
         };
-        let grpc =
-            grpc_server(Arc::new(api), system, placement, recovery, peers, config.server.message_size_max());
+        let grpc = grpc_server(
+            Arc::clone(&api),
+            system,
+            placement,
+            recovery,
+            peers,
+            config.server.message_size_max(),
+        );
         let webhooks =
             WebhooksServer::new(webhooks).max_decoding_message_size(config.server.message_size_max());
         let grpc = photon_checks::serve(grpc, Arc::new(checks), projects.clone());
-        let s3 = s3_server(objects, projects.clone(), &config.s3, &context);
-        Ok(Started::new(grpc.service(webhooks)).open(port, s3).tokens(Arc::new(projects)))
+        let s3 = S3::new(objects, Some(projects.clone()), &config.s3);
+        let grpc = api.serve_declarations(grpc.service(webhooks), s3.clone());
+        let s3 = s3_server(s3, &config.s3, &context);
+        Ok(Started::new(grpc).open(port, s3).tokens(Arc::new(projects)))
     }
 }
 
@@ -447,9 +456,8 @@ fn grpc_server(
 }
 
 /// Builds the server for the S3 API, with request metrics.
-fn s3_server(objects: Objects, projects: Projects, config: &S3Config, context: &Context) -> GrpcServer {
+fn s3_server(s3: S3, config: &S3Config, context: &Context) -> GrpcServer {
     let requests = RequestMetrics::default();
     context.metrics.register(|registry| requests.register(registry));
-    let s3 = S3::new(objects, Some(projects), config);
     GrpcServer::new().lasting_http(Metered::new(s3, requests, config, context))
 }

@@ -10,3 +10,4 @@ mod harness;
 mod kill;
 mod layout;
 mod offline;
+mod overlay;

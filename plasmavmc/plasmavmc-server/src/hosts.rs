@@ -13,7 +13,8 @@ use std::{collections::BTreeMap, fmt, mem, sync::Arc, time::Duration};
 use metadata_store::{
     Event, Follow, MetadataStore as _, Page, Record, Revision, StoreError, Update, Version,
 };
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
+use photon_records::declarations::dry_run;
 use plasmavmc_placement::{PlacementRequest, Refusals, Resources};
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 use uuid::Uuid;
@@ -78,12 +79,12 @@ impl Hosts {
 
     /// Returns all nodes by name, after waiting for the initial listing.
     pub(crate) async fn all(&self) -> Result<Arc<BTreeMap<String, Host>>, StoreError> {
-        Ok(self.synced_inventory().await?.all())
+        Ok(self.synced_inventory().await?.lock().all())
     }
 
     /// Returns a cached node without waiting.
     pub(crate) fn get(&self, node: &str) -> Option<Host> {
-        self.0.inventory.lock().all().get(node).cloned()
+        self.inventory().lock().all().get(node).cloned()
     }
 
     /// Chooses a node based on the cached state.
@@ -103,30 +104,31 @@ impl Hosts {
         standby: &BTreeMap<String, Resources>,
         salt: u64,
     ) -> Result<Result<NodeChoice, Refusals>, StoreError> {
-        Ok(self.synced_inventory().await?.choose_node(request, volumes, standby, salt))
+        Ok(self.synced_inventory().await?.lock().choose_node(request, volumes, standby, salt))
     }
 
     /// Returns the vCPUs and memory that each node keeps for the failure of any one other. The instance `except`
     /// does not count.
     pub(crate) fn standby(&self, except: Option<Uuid>) -> BTreeMap<String, Resources> {
-        self.0.inventory.lock().standby(except)
+        self.inventory().lock().standby(except)
     }
 
     /// Returns a node's cached reservations in GiB, by named pool.
     pub(crate) fn reserved_by_pool(&self, node: &str) -> BTreeMap<String, u64> {
-        self.0.inventory.lock().reserved(node).map(reserved_by_pool).unwrap_or_default()
+        self.inventory().lock().reserved(node).map(reserved_by_pool).unwrap_or_default()
     }
 
     /// Returns whether a node's cached reservations include vCPUs for an instance.
     pub(crate) fn has_reserved_cpus(&self, node: &str, instance: Uuid) -> bool {
-        let inventory = self.0.inventory.lock();
+        let inventory = self.inventory();
+        let inventory = inventory.lock();
         let resources = inventory.reserved(node).and_then(|reserved| reserved.instances.get(&instance));
         resources.is_some_and(|resources| resources.cpus > 0)
     }
 
     /// Updates the cache with a reservation record that the caller has just read.
     pub(crate) fn update_reserved(&self, node: &str, version: Version, record: ReservedRecord) {
-        self.0.inventory.lock().update_reserved(node, version, record);
+        self.inventory().lock().update_reserved(node, version, record);
     }
 
     /// Reloads all node records from the store.
@@ -134,18 +136,24 @@ impl Hosts {
         for prefix in PREFIXES {
             let mut records = self.0.store.stream_under(prefix);
             let listing = records.try_collect().await?;
-            self.0.inventory.lock().apply_listing(prefix, records.revision(), &listing);
+            self.inventory().lock().apply_listing(prefix, records.revision(), &listing);
         }
         Ok(())
     }
 
-    /// Locks the inventory once the initial listing is complete.
-    async fn synced_inventory(&self) -> Result<MutexGuard<'_, Inventory>, StoreError> {
+    /// A dry run has its own copy, so that its reservations never affect a real placement.
+    fn inventory(&self) -> Arc<Mutex<Inventory>> {
+        let shared = &self.0.inventory;
+        dry_run::local(|| Arc::new(Mutex::new(shared.lock().clone()))).unwrap_or_else(|| Arc::clone(shared))
+    }
+
+    /// Returns the inventory once the initial listing is complete.
+    async fn synced_inventory(&self) -> Result<Arc<Mutex<Inventory>>, StoreError> {
         let mut synced_count = self.0.synced_count.clone();
         let synced =
             timeout(INITIAL_SYNC_TIMEOUT, synced_count.wait_for(|count| *count >= PREFIXES.len())).await;
         match synced {
-            Ok(Ok(_count)) => Ok(self.0.inventory.lock()),
+            Ok(Ok(_count)) => Ok(self.inventory()),
             _ => Err(StoreError::unavailable("the node list has not been loaded yet")),
         }
     }

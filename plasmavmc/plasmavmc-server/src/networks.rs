@@ -10,6 +10,7 @@ mod lan;
 mod lookup;
 mod ports;
 mod saved;
+mod stand_ins;
 
 use std::{error::Error as _, str::FromStr, time::Duration};
 

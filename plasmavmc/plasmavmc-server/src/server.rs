@@ -202,7 +202,7 @@ pub(crate) fn serve(api: Api, config: &Config) -> Started {
 fn grpc_server(api: Api, message_bytes_max: usize) -> GrpcServer {
     let api = Arc::new(api);
     let checks = Arc::clone(&api.checks);
-    photon_checks::serve(GrpcServer::new(), checks, api.projects.clone())
+    let server = photon_checks::serve(GrpcServer::new(), checks, api.projects.clone())
         .descriptors(FILE_DESCRIPTOR_SET)
         .streams(STREAMS)
         .finishing(FINISHING)
@@ -230,5 +230,6 @@ fn grpc_server(api: Api, message_bytes_max: usize) -> GrpcServer {
         .internal(ReplicasServer::from_arc(Arc::clone(&api)))
         .internal(CopiesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(MachinesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
-        .service(ProjectsServer::from_arc(api).max_decoding_message_size(message_bytes_max))
+        .service(ProjectsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max));
+    api.serve_declarations(server)
 }

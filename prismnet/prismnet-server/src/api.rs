@@ -4,6 +4,7 @@
 mod access;
 mod address_groups;
 mod backup_servers;
+mod declarations;
 mod explanations;
 mod failure;
 mod floating_ips;

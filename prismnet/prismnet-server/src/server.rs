@@ -159,7 +159,7 @@ fn neutron(api: &Api, projects: Arc<Projects>, context: &Context) -> GrpcServer 
 
 fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
     let api = Arc::new(api);
-    GrpcServer::new()
+    let server = GrpcServer::new()
         .descriptors(FILE_DESCRIPTOR_SET)
         .streams(&["/photon.prismnet.v1.Hosts/OpenTunnel"])
         .service(HostsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
@@ -177,5 +177,6 @@ fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
         .service(FloatingIpsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(ExplanationsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(MachinesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
-        .service(ProjectsServer::from_arc(api).max_decoding_message_size(message_bytes_max))
+        .service(ProjectsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max));
+    api.serve_declarations(server)
 }

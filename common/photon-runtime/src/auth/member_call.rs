@@ -29,7 +29,7 @@ impl MemberCall {
     fn explain(&self, denial: &str) -> String {
         let name = self.projects.project_name(&self.project_id);
         let denial = name.map_or_else(|| denial.to_owned(), |name| denial.replace(&self.project_id, &name));
-        match self.uri.path().strip_prefix("/photon.").and_then(|path| path.split_once('/')) {
+        match self.uri.path().split_once("/photon.").and_then(|(_, path)| path.split_once('/')) {
             Some((_service, method)) => format!("{denial}, so {method} is denied"),
             None => denial,
         }

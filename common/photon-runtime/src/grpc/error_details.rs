@@ -43,14 +43,14 @@ impl GrpcServer {
     #[must_use]
     pub fn error_details(mut self, type_name: &'static str, expects_bare: fn(&HeaderMap) -> bool) -> Self {
         for (name, inner) in std::mem::take(&mut self.services) {
-            self.services.push((name, Box::new(WrappingHandler { inner, type_name, expects_bare })));
+            self.services.push((name, Arc::new(WrappingHandler { inner, type_name, expects_bare })));
         }
         self
     }
 }
 
 struct WrappingHandler {
-    inner: Box<dyn Handler>,
+    inner: Arc<dyn Handler>,
     type_name: &'static str,
     expects_bare: fn(&HeaderMap) -> bool,
 }

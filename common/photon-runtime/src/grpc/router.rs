@@ -21,6 +21,7 @@ use super::{
     audited::{AuditedHandler, Auditing},
     descriptors::{DescriptorError, RpcPath, rpc_paths},
     json::{JsonHandler, JsonPaths, JsonRpc},
+    local::Variant,
     metrics::{GrpcMetrics, RpcMetrics},
     protocol::Protocol,
     service::Handler,
@@ -70,7 +71,7 @@ pub(crate) enum RouterError {
     Undescribed(String),
     #[error("service {0} is added twice")]
     Duplicate(String),
-    #[error("{0} is registered as a stream, as vital or for JSON, but is not a served RPC")]
+    #[error("{0} is registered as a stream, as vital, for a variant or for JSON, but is not a served RPC")]
     NoSuchRpc(String),
     #[error("the descriptors of the JSON API cannot be read")]
     Json(#[from] prost_reflect::DescriptorError),
@@ -99,7 +100,15 @@ impl Router {
         for (name, handler) in server.services {
             add_service(&mut rpcs, (name, handler), &declared_rpcs, &server.rules, metrics)?;
         }
-        add_auditing(&mut rpcs, &server.descriptors)?;
+        let mut prefixes = BTreeSet::from([""]);
+        for Variant { prefix, path, handler } in server.variants {
+            let Some((rpc, handler)) = rpcs.get(&path).zip(handler) else {
+                return Err(RouterError::NoSuchRpc(path));
+            };
+            rpcs.insert(format!("{prefix}{path}"), rpc.with_handler(handler));
+            prefixes.insert(prefix);
+        }
+        add_auditing(&mut rpcs, &server.descriptors, &prefixes)?;
         if server.has_go_metrics {
             declared_rpcs.into_iter().for_each(|rpc| metrics.export_go_metrics(rpc));
         }
@@ -148,12 +157,11 @@ impl Router {
 
 fn add_service(
     rpcs: &mut HashMap<String, Rpc>,
-    (name, handler): (&str, Box<dyn Handler>),
+    (name, handler): (&str, Arc<dyn Handler>),
     declared_rpcs: &BTreeSet<RpcPath>,
     rules: &RpcRules,
     metrics: &GrpcMetrics,
 ) -> Result<(), RouterError> {
-    let handler = Arc::from(handler);
     let count_before = rpcs.len();
     for rpc in declared_rpcs.iter().filter(|rpc| rpc.service == name) {
         let (path, rpc) = Rpc::new(rpc, &handler, rules, metrics);
@@ -168,7 +176,11 @@ fn add_service(
 }
 
 /// Makes the RPCs that change something record their calls.
-fn add_auditing(rpcs: &mut HashMap<String, Rpc>, descriptors: &[&[u8]]) -> Result<(), RouterError> {
+fn add_auditing(
+    rpcs: &mut HashMap<String, Rpc>,
+    descriptors: &[&[u8]],
+    prefixes: &BTreeSet<&str>,
+) -> Result<(), RouterError> {
     let mut pool = DescriptorPool::new();
     for encoded in descriptors {
         pool.decode_file_descriptor_set(*encoded)?;
@@ -176,10 +188,12 @@ fn add_auditing(rpcs: &mut HashMap<String, Rpc>, descriptors: &[&[u8]]) -> Resul
     for service in pool.services() {
         for method in service.methods() {
             let policy = Policy::for_rpc(service.full_name(), method.name());
-            let rpc = rpcs.get_mut(&format!("/{}/{}", service.full_name(), method.name()));
-            let Some(rpc) = rpc.filter(|_| policy != Policy::Never) else { continue };
-            rpc.handler = Arc::new(AuditedHandler::new(Arc::clone(&rpc.handler), &method));
-            rpc.auditing = Auditing::Rpc { method: method.name().into(), policy };
+            for prefix in prefixes {
+                let rpc = rpcs.get_mut(&format!("{prefix}/{}/{}", service.full_name(), method.name()));
+                let Some(rpc) = rpc.filter(|_| policy != Policy::Never) else { continue };
+                rpc.handler = Arc::new(AuditedHandler::new(Arc::clone(&rpc.handler), &method));
+                rpc.auditing = Auditing::Rpc { method: method.name().into(), policy };
+            }
         }
     }
     Ok(())

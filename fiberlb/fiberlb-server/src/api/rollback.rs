@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use metadata_store::Version;
+use photon_records::declarations::dry_run;
 use tonic::Status;
 use uuid::Uuid;
 
@@ -64,6 +65,9 @@ impl Api {
     /// Returns the reason if one of `listeners` cannot be bound on any node. Returns `None` if the node
     /// records are unavailable.
     async fn bind_failure(&self, listeners: &[Uuid], version: Version) -> Option<String> {
+        if listeners.is_empty() || dry_run::skips("whether a node can bind the port") {
+            return None;
+        }
         let is_settled = |nodes: &NodeRecords| {
             listeners.iter().all(|&listener| bind_outcome(nodes, listener, version) != BindOutcome::Pending)
         };

@@ -3,6 +3,7 @@
 mod addresses;
 mod certificates;
 mod changes;
+mod declarations;
 mod policies;
 
 use std::ops::Deref;

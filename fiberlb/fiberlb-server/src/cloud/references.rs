@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use photon_records::declarations::dry_run;
 use plasmavmc_proto::v1::{
     ListGroupChangesRequest, SetGroupUserRequest, group_references_client::GroupReferencesClient,
 };
@@ -70,6 +71,9 @@ fn reported<T>(service: &str, result: Result<Response<T>, Status>) -> Result<(),
 impl Cloud {
     /// Records the load balancers that are in subnets as the owners of their ports.
     pub(crate) async fn set_vip_holders(&self, balancers: &[Stored<BalancerRecord>]) -> Result<(), Status> {
+        if dry_run::is_active() {
+            return Ok(());
+        }
         let Some(mut client) = self.networks.clone().map(PortReferencesClient::new) else { return Ok(()) };
         let holder = |balancer: &Stored<BalancerRecord>| PortHolder {
             project: balancer.project.clone(),
@@ -96,6 +100,9 @@ impl Cloud {
         pool: Uuid,
         pool_name: Option<&str>,
     ) -> Result<(), Status> {
+        if dry_run::is_active() {
+            return Ok(());
+        }
         let Some(mut client) = self.instances.clone().map(GroupReferencesClient::new) else { return Ok(()) };
         let request = SetGroupUserRequest {
             project: project.to_owned(),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use fiberlb_proto::v1::LoadBalancerSpec;
 use metadata_store::Version;
+use photon_records::declarations::dry_run;
 use uuid::Uuid;
 
 use super::{
@@ -126,7 +127,8 @@ impl Transaction<'_, '_> {
         if is_restricted {
             Box::pin(self.editor.owners_gate.require("a DNS name from a project's member")).await?;
         }
-        let name = Box::pin(self.cloud.dns.check_for(name, is_restricted.then_some(self.project))).await?;
+        let result = Box::pin(self.cloud.dns.check_for(name, is_restricted.then_some(self.project))).await;
+        let name = result.or_else(|refusal| dry_run::excuse_dns_name(name, refusal))?;
         self.name_users.push((Kind::Balancer, balancer));
         Ok(DnsNameRecord { name, is_restricted })
     }

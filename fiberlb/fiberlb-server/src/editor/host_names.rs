@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use metadata_store::{StoreError, Version};
 use photon_projects::DomainGrants;
-use photon_records::UseRecord;
+use photon_records::{UseRecord, declarations::dry_run};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 use uuid::Uuid;
@@ -51,7 +51,8 @@ impl Editor {
 
     /// Returns a plan of at least `version`, unless this process has no data plane or its plan lags.
     pub(super) async fn plan_at(&self, version: Version) -> Option<Arc<Plan>> {
-        let mut plans = self.plans.clone()?;
+        // No plan has the changes of a dry run.
+        let mut plans = self.plans.clone().filter(|_| !dry_run::is_active())?;
         let current = plans.wait_for(|plan| plan.version >= version && plan.version > Version::ABSENT);
         let plan = timeout(PLAN_TIMEOUT, current).await.ok()?.ok()?;
         Some(Arc::clone(&plan))
@@ -88,7 +89,7 @@ impl Editor {
             return Err(conflict_error(name, Conflict::Granted));
         }
         names.retain(|name| grants.owner(name).is_none());
-        if !names.is_empty() {
+        if !names.is_empty() && !dry_run::skips("whether a host name is in another project's zone") {
             self.cloud.dns.claim_hosts(project, &names).await?;
         }
         Ok(())
@@ -104,10 +105,11 @@ impl Editor {
     pub(crate) async fn authorize_dns01(&self, project: &str, acme: &AcmeRecord) -> Result<(), Status> {
         let is_restricted = if acme.uses_dns() { acme.is_restricted } else { !acme.is_by_operator };
         for domain in acme.dns_domains() {
+            let excuse = |refusal| dry_run::excuse_dns_name(domain, refusal).map(drop);
             if is_restricted {
-                self.cloud.dns.check_dns01(project, domain).await?;
+                self.cloud.dns.check_dns01(project, domain).await.or_else(excuse)?;
             }
-            self.cloud.set_acme_challenge(domain, "", false).await?;
+            self.cloud.set_acme_challenge(domain, "", false).await.map(drop).or_else(excuse)?;
         }
         Ok(())
     }

@@ -1,28 +1,34 @@
 //! `ProjectNamespaces`: creates, lists, resizes and deletes the namespaces of projects.
 
+use std::collections::BTreeMap;
+
 use flaredb_engine::NamespaceInfo;
 use flaredb_proto::{
     project_namespace, split_project_namespace,
     v1::{
-        CreateProjectNamespaceRequest, DeleteNamespaceRequest, DeleteProjectNamespaceRequest,
-        DeleteProjectNamespaceResponse, GetProjectNamespaceRequest, ListProjectNamespacesRequest,
-        ListProjectNamespacesResponse, Namespace, ProjectNamespace, ReserveNamespace,
-        ResizeProjectNamespaceRequest, flare_request::Command, flare_response::Outcome,
-        project_namespaces_server::ProjectNamespaces, quota_command::Change, refused::Reason,
+        CasCommit, Compare, CreateProjectNamespaceRequest, DeclaredNamespace, DeleteNamespaceRequest,
+        DeleteProjectNamespaceRequest, DeleteProjectNamespaceResponse, GetProjectNamespaceRequest,
+        ListDeclaredNamespacesResponse, ListProjectNamespacesRequest, ListProjectNamespacesResponse,
+        Namespace, NamespaceChange, NamespaceChangeResponse, NamespaceMode, ProjectNamespace,
+        ReserveNamespace, ResizeProjectNamespaceRequest, Write, flare_request::Command,
+        flare_response::Outcome, project_namespaces_server::ProjectNamespaces, quota_command::Change,
+        refused::Reason, write::Op,
     },
     validate::{self, InvalidField},
 };
-use photon_projects::{DEFAULT_PROJECT, DatabaseBudget, NAMESPACE};
+use metadata_store::{Entity, StoreError};
+use photon_projects::{DEFAULT_PROJECT, DatabaseBudget, NAMESPACE, layout::DATABASE_DECLARATIONS};
 use photon_runtime::{Action, audit, errors::chain, hide};
+use serde::{Deserialize, Serialize};
 use tonic::{Request, Response, Status};
 
 use super::{
     Api, caller::Caller, clients::ClientKind, namespaces::outcome_error, project_budgets::read_budget,
 };
 use crate::{
-    region::Region,
+    region::{Region, WriteOutcome},
     status::RequestError,
-    tenants::{Turn, Work},
+    tenants::{Turn, Work, read_shared_record},
 };
 
 const SIZE_BYTES_MIN: u64 = 64 << 10;
@@ -30,6 +36,28 @@ const SIZE_BYTES_MIN: u64 = 64 << 10;
 const BYTES_PER_RECORD_MIN: u64 = 64;
 /// No project has a longer name.
 const QUOTED_CHARS_MAX: usize = 64;
+const FILE_BYTES_MAX: usize = 255;
+
+/// The project files that created a project's namespaces. An entry counts only while its namespace exists.
+#[derive(Default, Serialize, Deserialize)]
+struct Origins {
+    /// By the namespace's full name.
+    files: BTreeMap<String, String>,
+}
+
+impl Entity for Origins {
+    const KIND: &'static str = "NamespaceOrigins";
+    const SCHEMA: u32 = 1;
+}
+
+#[derive(Clone, Copy)]
+enum Reservation<'a> {
+    /// `file` is empty unless a project file creates the namespace.
+    Create {
+        file: &'a str,
+    },
+    Resize,
+}
 
 /// An authorized and admitted call about one project.
 pub(super) struct ProjectCall<'a> {
@@ -48,7 +76,8 @@ impl ProjectNamespaces for Api {
     ) -> Result<Response<ProjectNamespace>, Status> {
         let CreateProjectNamespaceRequest { project, name, bytes_max } = request.get_ref();
         let call = self.begin_project_call(&request, Action::Write, project).await?;
-        Ok(Response::new(self.project_view(call.reserve(name, *bytes_max, true).await?)))
+        let namespace = call.reserve(name, *bytes_max, Reservation::Create { file: "" }).await?;
+        Ok(Response::new(self.project_view(namespace)))
     }
 
     async fn list_project_namespaces(
@@ -81,7 +110,7 @@ impl ProjectNamespaces for Api {
     ) -> Result<Response<ProjectNamespace>, Status> {
         let ResizeProjectNamespaceRequest { project, name, bytes_max } = request.get_ref();
         let call = self.begin_project_call(&request, Action::Write, project).await?;
-        Ok(Response::new(self.project_view(call.reserve(name, *bytes_max, false).await?)))
+        Ok(Response::new(self.project_view(call.reserve(name, *bytes_max, Reservation::Resize).await?)))
     }
 
     async fn delete_project_namespace(
@@ -90,14 +119,52 @@ impl ProjectNamespaces for Api {
     ) -> Result<Response<DeleteProjectNamespaceResponse>, Status> {
         let DeleteProjectNamespaceRequest { project, name } = request.get_ref();
         let call = self.begin_project_call(&request, Action::Write, project).await?;
-        // A deletion may use the disk's reserve, so one that frees nothing must not reach the log.
-        let name = call.region.local_namespace(&call.full_name(name)?)?.name;
-        let route = call.client.route(call.region).await?;
-        let command = Command::DeleteNamespace(DeleteNamespaceRequest { name: name.clone() });
-        match call.region.propose_via(route, command).await? {
-            Outcome::Done(_) => Ok(Response::new(DeleteProjectNamespaceResponse {})),
-            outcome => Err(outcome_error(&name, outcome).into()),
+        call.delete(name).await?;
+        Ok(Response::new(DeleteProjectNamespaceResponse {}))
+    }
+
+    async fn list_declared_namespaces(
+        &self,
+        request: Request<ListProjectNamespacesRequest>,
+    ) -> Result<Response<ListDeclaredNamespacesResponse>, Status> {
+        let call = self.begin_project_call(&request, Action::Read, &request.get_ref().project).await?;
+        // In this order, the origin is never that of an earlier namespace with the same name.
+        let mut existing = namespaces_of(call.region, &call.project_id);
+        let mut origins = call.read_origins().await?.unwrap_or_default();
+        existing.sort_unstable_by(|left, right| left.name.cmp(&right.name));
+        let describe = |info: NamespaceInfo| DeclaredNamespace {
+            name: split_project_namespace(&info.name).unwrap_or_default().1.to_owned(),
+            id: info.id.0.into(),
+            bytes_max: info.bytes_max,
+            file: origins.files.remove(&info.name).unwrap_or_default(),
+        };
+        let namespaces = existing.into_iter().map(describe).collect();
+        Ok(Response::new(ListDeclaredNamespacesResponse { namespaces }))
+    }
+
+    async fn check_declared_namespace(
+        &self,
+        request: Request<NamespaceChange>,
+    ) -> Result<Response<NamespaceChangeResponse>, Status> {
+        let change = request.get_ref();
+        let call = self.begin_project_call(&request, Action::Write, &change.project).await?;
+        if call.validate_change(change)?.is_some() {
+            call.budget_for(change.bytes_max).await?;
         }
+        Ok(Response::new(NamespaceChangeResponse {}))
+    }
+
+    async fn change_declared_namespace(
+        &self,
+        request: Request<NamespaceChange>,
+    ) -> Result<Response<NamespaceChangeResponse>, Status> {
+        let change = request.get_ref();
+        let call = self.begin_project_call(&request, Action::Write, &change.project).await?;
+        match call.validate_change(change)? {
+            Some(reservation) => drop(call.reserve(&change.name, change.bytes_max, reservation).await?),
+            None => call.delete(&change.name).await?,
+        }
+        Ok(Response::new(NamespaceChangeResponse {}))
     }
 }
 
@@ -162,8 +229,46 @@ impl ProjectCall<'_> {
         Ok(project_namespace(&self.project_id, name))
     }
 
-    async fn reserve(&self, name: &str, bytes_max: u64, create: bool) -> Result<Namespace, RequestError> {
-        let name = self.full_name(name)?;
+    fn ensure_absent(&self, full_name: &str) -> Result<(), RequestError> {
+        match self.region.state.namespace(full_name) {
+            Some(_) => Err(RequestError::NamespaceExists(full_name.to_owned())),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks the names and the precondition. Returns `None` for a deletion.
+    fn validate_change<'c>(&self, change: &'c NamespaceChange) -> Result<Option<Reservation<'c>>, Status> {
+        let name = self.full_name(&change.name)?;
+        if change.file.len() > FILE_BYTES_MAX {
+            let found = format!("{} bytes", change.file.len());
+            return Err(
+                RequestError::invalid("file", found, format!("at most {FILE_BYTES_MAX} bytes")).into()
+            );
+        }
+        if change.expected_id == 0 {
+            self.ensure_absent(&name)?;
+            return Ok(Some(Reservation::Create { file: &change.file }));
+        }
+        let current = self.region.local_namespace(&name)?;
+        if u64::from(current.id.0) != change.expected_id || current.bytes_max != change.expected_bytes_max {
+            return Err(Status::aborted(format!("namespace {} was replaced or resized", change.name)));
+        }
+        Ok((change.bytes_max > 0).then_some(Reservation::Resize))
+    }
+
+    async fn delete(&self, name: &str) -> Result<(), RequestError> {
+        // A deletion may use the disk's reserve, so one that frees nothing must not reach the log.
+        let name = self.region.local_namespace(&self.full_name(name)?)?.name;
+        let route = self.client.route(self.region).await?;
+        let command = Command::DeleteNamespace(DeleteNamespaceRequest { name: name.clone() });
+        match self.region.propose_via(route, command).await? {
+            Outcome::Done(_) => Ok(()),
+            outcome => Err(outcome_error(&name, outcome)),
+        }
+    }
+
+    /// Checks a namespace's size, and returns the project's budget with its version.
+    async fn budget_for(&self, bytes_max: u64) -> Result<(DatabaseBudget, u64), RequestError> {
         let size_max = self.region.budget.namespace_bytes_max;
         if !(SIZE_BYTES_MIN..=size_max).contains(&bytes_max) {
             let accepted = format!("{SIZE_BYTES_MIN} to {size_max} bytes");
@@ -173,9 +278,81 @@ impl ProjectCall<'_> {
         if !budget.is_granted() {
             return Err(RequestError::no_budget());
         }
+        Ok((budget, budget_version))
+    }
+
+    fn origins_key(&self) -> String {
+        format!("{DATABASE_DECLARATIONS}{}", self.project_id)
+    }
+
+    async fn read_origins(&self) -> Result<Option<Origins>, RequestError> {
+        let record = read_shared_record(self.region, &self.origins_key()).await?;
+        record.map(|record| record.decode().map_err(storage_error)).transpose()
+    }
+
+    /// Records the origin of a namespace that is about to be created, and returns the budget's new version.
+    ///
+    /// No command writes both a record and a namespace. But a creation is conditional on the budget's version, so
+    /// it succeeds only while its own origin is the recorded one.
+    async fn record_origin(&self, name: &str, file: &str, budget_version: u64) -> Result<u64, RequestError> {
+        let origins = self.read_origins().await?;
+        if origins.is_none() && file.is_empty() {
+            return Ok(budget_version);
+        }
+        let mut origins = origins.unwrap_or_default();
+        // The first write fences the creations in flight, so no namespace appears before the second.
+        let budget_version = self.write_origins(&origins, budget_version).await?;
+        self.region.read_index().await?;
+        self.ensure_absent(name)?;
+        origins.files.retain(|name, _| self.region.state.namespace(name).is_some());
+        origins.files.insert(name.to_owned(), file.to_owned());
+        self.write_origins(&origins, budget_version).await
+    }
+
+    /// Also rewrites the budget, which must be at `budget_version`.
+    async fn write_origins(&self, origins: &Origins, budget_version: u64) -> Result<u64, RequestError> {
+        let conflict = || {
+            RequestError::Unavailable(
+                "the project's namespaces or budget have just changed; try again".to_owned(),
+            )
+        };
+        let budget = read_shared_record(self.region, &DatabaseBudget::key(&self.project_id)).await?;
+        let budget = budget.ok_or_else(conflict)?;
+        let value = metadata_store::encode(origins).map_err(storage_error)?;
+        let commit = CasCommit {
+            compares: vec![Compare {
+                key: budget.key.clone().into(),
+                version: budget_version,
+                ..Compare::default()
+            }],
+            writes: vec![
+                Write { key: budget.key.into(), op: Some(Op::Put(budget.value)) },
+                Write { key: self.origins_key().into(), op: Some(Op::Put(value)) },
+            ],
+            ..CasCommit::default()
+        };
+        let command = |namespace_id| Command::CasCommit(CasCommit { namespace_id, ..commit.clone() });
+        let route = self.client.route(self.region).await?;
+        match self.region.write(route, NAMESPACE.name, NamespaceMode::Strong, command).await? {
+            WriteOutcome::Done(version) => Ok(version),
+            WriteOutcome::Conflicts(_) => Err(conflict()),
+        }
+    }
+
+    async fn reserve(
+        &self,
+        name: &str,
+        bytes_max: u64,
+        reservation: Reservation<'_>,
+    ) -> Result<Namespace, RequestError> {
+        let name = self.full_name(name)?;
+        let (budget, mut budget_version) = self.budget_for(bytes_max).await?;
+        if let Reservation::Create { file } = reservation {
+            budget_version = Box::pin(self.record_origin(&name, file, budget_version)).await?;
+        }
         let change = Change::Reserve(ReserveNamespace {
             name: name.clone(),
-            create,
+            create: matches!(reservation, Reservation::Create { .. }),
             keys_max: bytes_max / BYTES_PER_RECORD_MIN,
             bytes_max,
             project_bytes_max: budget.bytes_max,
@@ -196,6 +373,10 @@ impl ProjectCall<'_> {
             outcome => Err(outcome_error(&name, outcome)),
         }
     }
+}
+
+fn storage_error(error: StoreError) -> RequestError {
+    RequestError::Storage(error.into())
 }
 
 /// The state machine's message starts with the name of the limit, if it is one of the project's.

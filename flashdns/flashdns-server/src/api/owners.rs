@@ -5,6 +5,7 @@ use std::time::Duration;
 use flashdns_core::Name;
 use flashdns_proto::v1;
 use metadata_store::Version;
+use photon_records::declarations::dry_run;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
@@ -62,6 +63,7 @@ impl Api {
         for SetChange { owner, set, .. } in changes {
             if let Some(objection) = owners.check(&basis.sets_at(owner), set)
                 && self.is_enforced(objection.is_confirmed).await
+                && !dry_run::skips_taken_name()
             {
                 return Err(objection.holder.refuse(format!("{} {}", set.name, set.rtype)).into());
             }
@@ -73,6 +75,9 @@ impl Api {
     pub(super) async fn ensure_zone_unused(&self, name: &ZoneName) -> Result<(), Status> {
         let deadline = Instant::now() + RELEASE_TIMEOUT;
         while let Some(user) = self.first_user(name).await? {
+            if dry_run::skips("whether a resource still has its name in the zone") {
+                break;
+            }
             if Instant::now() >= deadline {
                 let holder = user.holder.owning(false);
                 return Err(holder.refuse(format!("the name {} in the zone", user.name)).into());

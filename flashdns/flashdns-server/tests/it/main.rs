@@ -4,6 +4,7 @@
 
 mod access;
 mod changes;
+mod declarations;
 mod dns;
 mod files;
 mod lifecycle;

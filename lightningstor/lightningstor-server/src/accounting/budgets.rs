@@ -16,6 +16,7 @@ use futures::future::try_join_all;
 use metadata_store::{MetadataStore as _, StoreError, Version};
 use parking_lot::Mutex;
 use photon_projects::SYSTEM_PROJECT;
+use photon_records::declarations::dry_run;
 use photon_runtime::{Budget, BudgetPermit, feature_level::FeatureGate};
 use tokio::time::Instant;
 
@@ -268,7 +269,9 @@ impl Budgets {
     }
 
     fn project(&self, id: &str) -> Arc<Project> {
-        let mut projects = self.projects.lock();
+        // The measurements and reservations of a dry run must not count for real changes.
+        let private = dry_run::local(Arc::<Mutex<HashMap<String, Arc<Project>>>>::default);
+        let mut projects = private.as_deref().unwrap_or(&self.projects).lock();
         match projects.get(id) {
             Some(project) => Arc::clone(project),
             None => Arc::clone(projects.entry(id.to_owned()).or_default()),

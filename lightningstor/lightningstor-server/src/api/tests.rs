@@ -1,5 +1,6 @@
 //! Authorization tests against a running process, for unauthenticated callers, operators and project members.
 
+mod declarations;
 mod recovery;
 mod sessions;
 mod signing_keys;

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use metadata_store::{Record, Version};
 use parking_lot::Mutex;
+use photon_records::declarations::dry_run;
 
 /// The cache is cleared after decoding this many bytes of records.
 const BYTES_MAX: usize = 16 << 20;
@@ -32,6 +33,10 @@ impl<T: Clone> DecodeCache<T> {
         record: &Record,
         decode: impl FnOnce() -> Result<T, E>,
     ) -> Result<T, E> {
+        // Dry runs give the same versions to different records.
+        if dry_run::is_active() {
+            return decode();
+        }
         if let Some((version, value)) = self.0.lock().entries.get(&record.key)
             && *version == record.version
         {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use metadata_store::{Compare, MetadataStore as _, Version, Write};
 use photon_projects::SYSTEM_PROJECT;
+use photon_records::declarations::dry_run;
 use uuid::Uuid;
 
 use super::{ATTEMPTS_MAX, ObjectError, Objects};
@@ -106,7 +107,7 @@ impl Objects {
             // Always delete the quota, because it may be set concurrently.
             let quota = keys::quota(bucket.record.id);
             let usage_deletes = self.usage_row_deletes(bucket.record.id).await?;
-            let change = Change {
+            let mut change = Change {
                 compares: vec![Compare { key: key.clone(), version: bucket.version }],
                 nothing_under: [keys::objects, keys::versions, keys::uploads]
                     .map(|prefix_for| prefix_for(bucket.record.id))
@@ -117,11 +118,15 @@ impl Objects {
                     .collect(),
                 ..Change::default()
             };
+            if dry_run::skips("whether the bucket is empty") {
+                change.nothing_under.clear();
+            }
             match self.quota_usage.commit_delete(&bucket.record.project, Kind::Bucket, &change).await {
                 Ok(_) => {
                     self.delete_usage_rows(bucket.record.id).await;
                     return Ok(());
                 }
+                Err(CommitError::Conflict(_)) if dry_run::is_active() => {}
                 Err(CommitError::Conflict(conflict)) => {
                     let uploads = keys::uploads(bucket.record.id);
                     let is_object = |key: &str| key != keys::bucket(name) && !key.starts_with(&uploads);

@@ -103,31 +103,42 @@ impl QuotaUsage {
         change: &Change,
         update: impl Fn(&mut ProjectUsage) -> Result<(), QuotaError> + Send + Sync,
     ) -> Result<Version, CommitError> {
-        let key = keys::project(project);
         for attempt in 0..ATTEMPTS_MAX {
             // Serialize retries. Otherwise each winner's write would make all the others conflict again.
             let _guard = if attempt == 0 { None } else { Some(self.retry_lock.lock().await) };
             let (version, mut usage) = self.read(project).await?;
             update(&mut usage)?;
-            let mut change = change.clone();
-            change.compares.push(Compare { key: key.clone(), version });
-            let value = encode_replacement(&self.store, &key, &usage).await?;
-            change.writes.push(Write::Put { key: key.clone(), value });
-            match self.commits.commit(change).await {
-                Err(CommitError::Conflict(mut conflict)) => {
-                    conflict.found.retain(|mismatch| mismatch.key != key);
-                    if !conflict.found.is_empty() {
-                        return Err(CommitError::Conflict(conflict));
-                    }
-                }
-                outcome => return outcome,
+            if let Some(version) = self.try_commit(project, change, version, &usage).await? {
+                return Ok(version);
             }
         }
         Err(StoreError::unavailable("too many concurrent changes to the project's quota usage").into())
     }
 
+    /// Commits a change with the project's new record. Returns `None` if that is no longer at `version`.
+    pub(crate) async fn try_commit(
+        &self,
+        project: &str,
+        change: &Change,
+        version: Version,
+        usage: &ProjectUsage,
+    ) -> Result<Option<Version>, CommitError> {
+        let key = keys::project(project);
+        let mut change = change.clone();
+        change.compares.push(Compare { key: key.clone(), version });
+        let value = encode_replacement(&self.store, &key, usage).await?;
+        change.writes.push(Write::Put { key: key.clone(), value });
+        match self.commits.commit(change).await {
+            Err(CommitError::Conflict(mut conflict)) => {
+                conflict.found.retain(|mismatch| mismatch.key != key);
+                if conflict.found.is_empty() { Ok(None) } else { Err(CommitError::Conflict(conflict)) }
+            }
+            outcome => outcome.map(Some),
+        }
+    }
+
     /// The record of a project, with its version.
-    async fn read(&self, project: &str) -> Result<(Version, ProjectUsage), StoreError> {
+    pub(crate) async fn read(&self, project: &str) -> Result<(Version, ProjectUsage), StoreError> {
         if let Some(record) = self.store.get(&keys::project(project), Version::ABSENT).await? {
             let mut usage: ProjectUsage = record.decode()?;
             if usage.viewers_keys.is_none() {

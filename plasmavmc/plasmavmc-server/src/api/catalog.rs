@@ -6,7 +6,7 @@
 use futures::FutureExt as _;
 use metadata_store::Scan;
 use photon_projects::SYSTEM_PROJECT;
-use photon_records::{read, scan_keys};
+use photon_records::{declarations::dry_run, read, scan_keys};
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{
     self, FetchImageRequest, ImageCatalog, ImageSpec, ListCatalogRequest, TransferUpdate,
@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use super::{
     Api, Caller,
+    dry_runs::IMAGE_DATA,
     peers::{PeerCredentials, Route},
     transfers::{Updates, progress, relay_response, stream_transfer},
 };
@@ -53,6 +54,7 @@ impl Catalog for Api {
             return Err(Status::not_found(format!("there is no image {name}; the catalog has {names}")));
         };
         if !credentials.is_forwarded()
+            && !dry_run::is_active()
             && let Some(node) = self.download_node().await?
             && let Route::Remote(mut peer) = self.route_to_node(&node, credentials).await?
         {
@@ -96,7 +98,10 @@ impl Api {
         author: Author,
         updates: mpsc::Sender<TransferUpdate>,
     ) -> Result<Uuid, Status> {
-        let _lock = self.until_cancelled(&updates, self.downloads.lock(&entry)).await?;
+        let _lock = match dry_run::is_active() {
+            true => None,
+            false => Some(self.until_cancelled(&updates, self.downloads.lock(&entry)).await?),
+        };
         let scan = Scan::under(keys::public_images(&entry.name));
         let existing = scan_keys(self.editor.store(), scan).await.map_err(EditError::from)?;
         if let Some(id) = existing.iter().find_map(|key| keys::id_of(key)) {
@@ -110,6 +115,9 @@ impl Api {
             ..ImageSpec::default()
         };
         self.precheck_image(SYSTEM_PROJECT, &spec).await?;
+        if dry_run::skips(IMAGE_DATA) {
+            return Ok(self.add_stand_in_image(SYSTEM_PROJECT.to_owned(), author, spec).await?.id);
+        }
         let report = progress(updates.clone());
         let file = self.until_cancelled(&updates, self.downloads.fetch(&entry, &report).boxed()).await??;
         let id = Uuid::now_v7();

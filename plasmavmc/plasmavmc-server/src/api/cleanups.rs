@@ -2,7 +2,7 @@
 
 use std::{slice, sync::Arc, time::Duration};
 
-use photon_records::{Cleaner, Pending, resources};
+use photon_records::{Cleaner, Pending, declarations::dry_run, resources};
 use photon_runtime::Context;
 use tokio::time::sleep;
 use tonic::Status;
@@ -24,6 +24,9 @@ const HOLDERS_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Cleaner<Cleanup> for Api {
     async fn clean(&self, project: &str, task: &Cleanup) -> Result<(), Status> {
+        if dry_run::is_active() {
+            return Ok(());
+        }
         match *task {
             Cleanup::UnusedPorts { instance } => self.remove_unused_ports(project, instance).await,
             Cleanup::PortHolders { instance } => match self.find_instance(project, instance).await? {

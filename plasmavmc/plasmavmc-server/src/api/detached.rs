@@ -1,6 +1,7 @@
 //! Detached tasks, for work that must finish even if the caller disconnects.
 
 use futures::future::BoxFuture;
+use photon_records::declarations;
 use photon_runtime::Tasks;
 use tokio::sync::oneshot;
 use tonic::Status;
@@ -20,6 +21,7 @@ impl DetachedTasks {
         name: &'static str,
         task: BoxFuture<'static, Result<T, Status>>,
     ) -> Result<T, Status> {
+        let task = declarations::propagate(task);
         let (sender, receiver) = oneshot::channel();
         self.0.spawn(name, async move {
             // The caller may have disconnected.

@@ -3,7 +3,7 @@
 use futures::{FutureExt as _, StreamExt as _, future::join_all};
 use metadata_store::{Record, StoreError, Version};
 use photon_projects::SYSTEM_PROJECT;
-use photon_records::Listed;
+use photon_records::{Listed, declarations::dry_run};
 use photon_runtime::{Action, Resource};
 use plasmavmc_proto::v1::{
     DeleteImageRequest, DeleteImageResponse, GetImageRequest, Image, ImageSpec, ImportImageRequest,
@@ -12,7 +12,7 @@ use plasmavmc_proto::v1::{
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
-use super::{Api, Caller, ResourceRef, concurrency::CallKind, wire};
+use super::{Api, Caller, ResourceRef, concurrency::CallKind, dry_runs::IMAGE_DATA, wire};
 use crate::{
     editor::{Author, CreateImage, DeleteImage, EditError, Editor, Stored},
     images::{ImageError, UploadChunk},
@@ -237,6 +237,10 @@ impl Images for Api {
         }
         let project = self.projects.resolve(&caller, &spec.project).await?;
         let allowance = self.precheck_image(&project, &spec).await?;
+        if dry_run::skips(IMAGE_DATA) {
+            let stored = self.add_stand_in_image(project, caller.author(), spec).await?;
+            return Ok(Response::new(wire::image(stored)));
+        }
         let import = self.clone().import((project, caller.author()), (spec, allowance), messages);
         let stored = self.detached.run("image import", import.boxed()).await?;
         Ok(Response::new(wire::image(stored)))

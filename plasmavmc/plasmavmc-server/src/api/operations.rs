@@ -7,7 +7,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use metadata_store::Version;
-use photon_records::unix_ms;
+use photon_records::{declarations::dry_run, unix_ms};
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{
     self, CancelOperationRequest, GetOperationRequest, OperationState, WatchOperationRequest,
@@ -33,6 +33,9 @@ impl Api {
         &self,
         stored: Stored<InstanceRecord>,
     ) -> Result<Response<v1::Operation>, Status> {
+        if dry_run::is_active() {
+            Box::pin(self.complete_as_node(&stored)).await?;
+        }
         let observation = self.guests.observe().await.map_err(EditError::from)?;
         // A deletion removes the instance's report, which the cache may not have seen yet.
         let observation = if stored.record.is_going { observation.without_reports() } else { observation };

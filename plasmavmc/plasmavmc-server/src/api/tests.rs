@@ -2,6 +2,7 @@
 //! compute node.
 
 mod consoles;
+mod declarations;
 mod ec2;
 mod fixture;
 mod images;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use metadata_store::Version;
-use photon_records::read;
+use photon_records::{declarations::dry_run, read};
 use plasmavmc_placement::{Machine, PlacementRequest, Refusals, Resources, place_with_pools};
 use uuid::Uuid;
 
@@ -92,6 +92,10 @@ impl Transaction<'_, '_> {
         request: &PlacementRequest<'_>,
         add_reservation: impl Fn(&mut ReservedRecord) + Send,
     ) -> Result<String, EditError> {
+        // No watch updates the node cache of a dry run.
+        if dry_run::is_active() {
+            self.hosts.refresh().await?;
+        }
         let mut added = ReservedRecord::default();
         add_reservation(&mut added);
         let volumes = self.increased_volumes(&ReservedRecord::default(), &added).await?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use photon_records::declarations::dry_run;
 use plasmavmc_proto::v1::{CreateInstanceRequest, UpdateInstanceRequest};
 use uuid::Uuid;
 
@@ -76,7 +77,9 @@ impl Transaction<'_, '_> {
             return Ok(None);
         }
         let image = self.resolve_id(Kind::Image, id_or_name).await?;
-        if self.image(image).await?.format != Format::Iso {
+        let record = self.image(image).await?;
+        let is_format_unknown = record.parts.is_empty() && dry_run::skips("whether the image is a CD");
+        if record.format != Format::Iso && !is_format_unknown {
             return Err(InvalidField::new(field, quoted(id_or_name), "an ISO image").into());
         }
         Ok(Some(image))

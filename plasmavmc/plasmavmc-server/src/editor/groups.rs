@@ -1,7 +1,7 @@
 //! Creating and deleting placement groups.
 
 use metadata_store::Version;
-use photon_records::Holder;
+use photon_records::{Holder, declarations::dry_run};
 use plasmavmc_proto::v1::CreateGroupRequest;
 use uuid::Uuid;
 
@@ -50,7 +50,9 @@ impl Change for DeleteGroup {
         if let Some(instance) = record.members.keys().next() {
             return Err(EditError::in_use(Kind::Group, "instance", instance));
         }
-        if let Some(user) = record.users.first().filter(|_| !self.is_forced) {
+        if let Some(user) = record.users.first().filter(|_| !self.is_forced)
+            && !dry_run::skips("whether a pool still follows the group")
+        {
             return Err(user.refuse("the group").into());
         }
         transaction.remove_group(self.id, (version, &record)).await

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use metadata_store::Version;
-use photon_records::unix_ms;
+use photon_records::{declarations::dry_run, unix_ms};
 use plasmavmc_placement::{PlacementRequest, Resources};
 use plasmavmc_proto::v1::{CreateInstanceRequest, UpdateInstanceRequest, create_instance_request::Source};
 use uuid::Uuid;
@@ -25,7 +25,7 @@ use crate::{
         keys::{self, Kind},
         records::{
             FirstBootRecord, Format, GroupRecord, GuestRecord, GuestState, ImageRecord, InstanceRecord,
-            KeyPairRecord, NicRecord, ReservedRecord, TemplateRecord,
+            KeyPairRecord, NicRecord, Power, ReservedRecord, TemplateRecord,
         },
     },
     quota::Quota,
@@ -210,6 +210,10 @@ impl Transaction<'_, '_> {
     /// Whether the node reports the instance as off at its current generation. It cannot start without a
     /// change to its record.
     pub(super) async fn is_off(&self, id: Uuid, record: &InstanceRecord) -> Result<bool, EditError> {
+        // No node reports on a stop in a dry run.
+        if dry_run::is_active() && record.power == Power::Off {
+            return Ok(true);
+        }
         let report = self.records.peek::<GuestRecord>(&keys::guest(&record.machine, id)).await?;
         let is_off =
             |guest: &GuestRecord| guest.state == GuestState::Off && guest.generation == record.generation;

@@ -25,6 +25,7 @@ const LIVENESS_TTL: Duration = Duration::from_millis(100);
 /// Versioned records by node name.
 type RecordsByNode<E> = BTreeMap<String, (Version, Arc<E>)>;
 
+#[derive(Clone)]
 pub(super) struct Inventory {
     hosts: RecordsByNode<HostRecord>,
     cordons: RecordsByNode<CordonRecord>,

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use futures::future::{join_all, try_join_all};
+use photon_records::declarations::dry_run;
 use plasmavmc_proto::v1::InterfaceSpec;
 use prismnet_proto::v1::{
     CreatePortRequest, DeletePortRequest, EnsureDefaultNetworkRequest, FixedIpSpec, FixedIpSpecs,
@@ -15,7 +16,7 @@ use uuid::Uuid;
 use super::{
     DEVICE_OWNER, FROM_LAN, Networks, SavedPort,
     holders::{as_holder, holder},
-    ignore_not_found, parse_field,
+    ignore_not_found, parse_field, stand_ins,
 };
 use crate::metadata::records::{InstanceRecord, NicRecord};
 
@@ -146,6 +147,9 @@ impl Networks {
         let project = project.to_owned();
         let port = port.to_owned();
         let request = DeletePortRequest { project, port, ..DeletePortRequest::default() };
+        if dry_run::defers_network_call("Ports/DeletePort", &request) {
+            return Ok(());
+        }
         ignore_not_found(self.map_response(self.ports().delete_port(as_holder(request)).await).map(drop))
     }
 
@@ -186,6 +190,11 @@ impl Networks {
     ) -> Result<NicRecord, Status> {
         let host_name = owner.host_name;
         let name = if index == 0 { host_name.to_owned() } else { format!("{host_name}-{}", index + 1) };
+        if dry_run::is_active() {
+            // Later calls may refer to the first port. The names of the others could be taken.
+            let name = if index == 0 { name } else { String::new() };
+            return Ok(stand_ins::create_port(&port_request(owner, network, spec, saved, name)));
+        }
         let port = match self.create_port(owner, network, spec, saved, name).await {
             // Another port may have this name. Port names are only labels, so use a unique one.
             Err(status) if status.code() == Code::AlreadyExists => {
@@ -205,25 +214,7 @@ impl Networks {
         saved: &SavedPort,
         name: String,
     ) -> Result<Port, Status> {
-        let address = FixedIpSpec { address: spec.address.clone(), ..FixedIpSpec::default() };
-        let groups = Texts { texts: spec.security_groups.clone() };
-        let mut spec = PortSpec {
-            name: Some(name),
-            fixed_ips: (!spec.address.is_empty()).then(|| FixedIpSpecs { fixed_ips: vec![address] }),
-            security_groups: (!spec.security_groups.is_empty()).then_some(groups),
-            mac_address: (!spec.mac_address.is_empty()).then(|| spec.mac_address.clone()),
-            device_id: Some(owner.instance.to_string()),
-            device_owner: Some(DEVICE_OWNER.to_owned()),
-            dns_name: Some(owner.host_name.to_owned()),
-            ..PortSpec::default()
-        };
-        saved.complete(&mut spec);
-        let request = CreatePortRequest {
-            project: owner.project.to_owned(),
-            network: network.id.clone(),
-            spec: Some(spec),
-            binding: None,
-        };
+        let request = port_request(owner, network, spec, saved, name);
         let request = holder(owner.instance, owner.name).owning(true).request(request);
         self.map_response(self.ports().create_port(request).await)
     }
@@ -231,6 +222,9 @@ impl Networks {
     /// Claims an existing, unused port. Leaves `device_owner` unchanged, so that the port is never deleted
     /// with an instance.
     async fn claim_port(&self, owner: Owner<'_>, id_or_name: &str) -> Result<NicRecord, Status> {
+        if dry_run::skips("whether the port exists and is free") {
+            return Ok(stand_ins::nic());
+        }
         let instance = owner.instance.to_string();
         let port = self.get_port(owner.project, id_or_name).await?;
         if !port.device_id.is_empty() && port.device_id != instance {
@@ -254,6 +248,9 @@ impl Networks {
 
     /// Unbinds and releases a port that existed before the instance.
     pub(super) async fn release(&self, project: &str, port: Uuid) -> Result<(), Status> {
+        if dry_run::is_active() {
+            return Ok(());
+        }
         self.unplug(project, port).await?;
         let request = device_update(project, &port.to_string(), String::new(), 0);
         self.map_response(self.ports().update_port(as_holder(request)).await).map(drop)
@@ -262,18 +259,25 @@ impl Networks {
     /// Looks up a network by ID or name. An empty string selects the project's default network or its only
     /// one.
     async fn resolve_network(&self, project: &str, id_or_name: &str) -> Result<Network, Status> {
+        if !id_or_name.is_empty() && dry_run::is_active() {
+            return Ok(stand_ins::network(project, id_or_name));
+        }
         if !id_or_name.is_empty() {
             return self.get_network(project, id_or_name).await;
         }
         let request = ListNetworksRequest { project: project.to_owned(), ..Default::default() };
         let mut candidates = self.map_response(self.networks().list_networks(request).await)?.networks;
         candidates.retain(|network| network.shared || !network.external || network.project_id == project);
+        stand_ins::add_planned_networks(project, &mut candidates);
         let is_default = |network: &Network| network.name == "default" && network.project_id == project;
         if candidates.iter().any(is_default) {
             candidates.retain(is_default);
         }
         if candidates.iter().all(|network| network.external && !network.shared) {
             let request = EnsureDefaultNetworkRequest { project: project.to_owned() };
+            if dry_run::defers_network_call("Hosts/EnsureDefaultNetwork", &request) {
+                return Ok(stand_ins::network(project, "default"));
+            }
             match self
                 .map_response(HostsClient::new(self.channel.clone()).ensure_default_network(request).await)
             {
@@ -295,6 +299,34 @@ impl Networks {
     pub(super) async fn get_network(&self, project: &str, id_or_name: &str) -> Result<Network, Status> {
         let request = GetNetworkRequest { project: project.to_owned(), network: id_or_name.to_owned() };
         self.map_response(self.networks().get_network(request).await)
+    }
+}
+
+fn port_request(
+    owner: Owner<'_>,
+    network: &Network,
+    spec: &InterfaceSpec,
+    saved: &SavedPort,
+    name: String,
+) -> CreatePortRequest {
+    let address = FixedIpSpec { address: spec.address.clone(), ..FixedIpSpec::default() };
+    let groups = Texts { texts: spec.security_groups.clone() };
+    let mut spec = PortSpec {
+        name: Some(name),
+        fixed_ips: (!spec.address.is_empty()).then(|| FixedIpSpecs { fixed_ips: vec![address] }),
+        security_groups: (!spec.security_groups.is_empty()).then_some(groups),
+        mac_address: (!spec.mac_address.is_empty()).then(|| spec.mac_address.clone()),
+        device_id: Some(owner.instance.to_string()),
+        device_owner: Some(DEVICE_OWNER.to_owned()),
+        dns_name: Some(owner.host_name.to_owned()),
+        ..PortSpec::default()
+    };
+    saved.complete(&mut spec);
+    CreatePortRequest {
+        project: owner.project.to_owned(),
+        network: network.id.clone(),
+        spec: Some(spec),
+        binding: None,
     }
 }
 

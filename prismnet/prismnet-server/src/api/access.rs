@@ -8,7 +8,7 @@ use std::{
 
 use metadata_store::{Commit, MetadataStore as _, Record, Scan, Write, encode};
 use photon_addresses::link::is_routable;
-use photon_records::{read, scan_all};
+use photon_records::{declarations::dry_run, read, scan_all};
 use photon_runtime::{Action, Resource};
 use prismnet_proto::v1::{self, node_access_server::NodeAccess};
 use tokio::time::{Instant, sleep};
@@ -57,7 +57,9 @@ impl Api {
         loop {
             let reports: Vec<BalancersRecord> = scan_all(self.editor.store(), &scan, Record::decode).await?;
             let newest = reports.into_iter().max_by_key(|report| report.version).unwrap_or_default();
-            if !subnets.iter().any(|subnet| newest.subnets.contains(subnet)) {
+            if !subnets.iter().any(|subnet| newest.subnets.contains(subnet))
+                || dry_run::skips("whether a load balancer still has members in the subnet")
+            {
                 return Ok(());
             }
             if Instant::now() >= deadline {

@@ -1,7 +1,7 @@
 //! The `FloatingIps` gRPC service.
 
 use metadata_store::Version;
-use photon_records::Listed;
+use photon_records::{Listed, declarations::dry_run};
 use photon_runtime::Action;
 use prismnet_proto::v1::{
     CreateFloatingIpRequest, DeleteFloatingIpRequest, DeleteFloatingIpResponse, FloatingIp, FloatingIpSpec,
@@ -27,7 +27,8 @@ impl Api {
             if project.is_some() && !name.is_empty() {
                 self.editor.owners_gate.require("a DNS name from a project's member").await?;
             }
-            *name = self.dns.check_for(name, project).await?;
+            let result = self.dns.check_for(name, project).await;
+            *name = result.or_else(|refusal| dry_run::excuse_dns_name(name, refusal))?;
         }
         Ok(spec)
     }

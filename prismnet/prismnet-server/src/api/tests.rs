@@ -1,5 +1,6 @@
 //! Tests of the gRPC API against a running server: authorization, and interactions between changes.
 
+mod declarations;
 mod explanations;
 mod groups;
 mod networks;

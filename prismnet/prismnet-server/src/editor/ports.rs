@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use metadata_store::Version;
+use photon_records::declarations::dry_run;
 use prismnet_proto::v1::PortSpec;
 use uuid::Uuid;
 
@@ -186,8 +187,11 @@ impl Change for DeletePort {
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, PortRecord) =
             transaction.object_at_version(Kind::Port, self.id, self.expected).await?;
-        ensure_unmanaged(&record)?;
-        transaction.ensure_not_held(&record).await?;
+        // In a dry run, the client deletes a port in place of the service that holds it.
+        if record.holder().is_none() || !dry_run::skips("whether the port's holder has released it") {
+            ensure_unmanaged(&record)?;
+            transaction.ensure_not_held(&record).await?;
+        }
         transaction.disassociate_floating_ips(self.id).await?;
         transaction.remove_port(self.id, (version, &record)).await
     }

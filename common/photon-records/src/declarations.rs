@@ -1,0 +1,58 @@
+//! The server side of project files: the origin of resources, preconditions and dry runs.
+//!
+//! All three run a service's ordinary handlers, and [intercept](metadata_store::LazyStore::intercept) their
+//! store. A service lists its kinds and methods in a [`Schema`], and calls [`serve`].
+//!
+//! - A *declared call* has [`PATH_PREFIX`] before its path and a [`v1::Declaration`] in a header. The records
+//!   that it creates get a [`Mark`].
+//! - A [`dry_run`] is a stream of calls whose commits go to an overlay in memory.
+//!
+//! # Invariants
+//! - A mark is part of its resource's record, so both are created, restored and deleted together. Updates keep
+//!   it as an unknown field, also in earlier releases.
+//! - An earlier release knows neither the prefix nor the stream, so it changes nothing.
+//! - A method in a [`Schema`] has no effect during a dry run, except on the store within its own task. Calls
+//!   that change other services, spawned tasks and writes to shared caches must ask [`dry_run::is_active`].
+
+mod client;
+pub mod dry_run;
+mod listing;
+mod marks;
+mod schema;
+mod scope;
+mod server;
+mod store;
+
+use sha2::{Digest as _, Sha256};
+
+pub use self::{
+    client::Checker,
+    listing::{Lister, Listing},
+    marks::Mark,
+    schema::{ResourceKind, Schema},
+    scope::{current_mark, propagate, written_version},
+    server::serve,
+};
+
+/// Precedes the path of a declared call.
+pub const PATH_PREFIX: &str = "/declared";
+/// The header that holds a declared call's encoded [`v1::Declaration`].
+pub const HEADER: &str = "photon-declaration-bin";
+
+/// Returns the digest of a write-only field, as in [`v1::Resource::digests`].
+pub fn digest(value: impl AsRef<[u8]>) -> String {
+    format!("{:x}", Sha256::digest(value))
+}
+
+/// Version 1 of the protocol.
+#[allow(
+    missing_docs,
+    unused_qualifications,
+    clippy::all,
+    clippy::allow_attributes_without_reason,
+    clippy::too_many_lines,
+    reason = "generated; documented in the protobuf file"
+)]
+pub mod v1 {
+    tonic::include_proto!("photon.declarations.v1");
+}
