@@ -98,6 +98,12 @@ pub(crate) enum Bench {
         #[arg(long, value_name = "FILE")]
         json: Option<PathBuf>,
     },
+    /// Measure `photon diff` and `photon apply` for a file of 500 resources. Needs root.
+    ProjectFile {
+        /// Write the figures as JSON to this file as well.
+        #[arg(long, value_name = "FILE")]
+        json: Option<PathBuf>,
+    },
     /// Write the results of a run to a section of docs/reference/benchmarks.md, and draw its chart.
     Record(page::Options),
 }
@@ -166,6 +172,11 @@ pub(crate) async fn run(bench: Bench) -> Result<()> {
         Bench::NodeCheck { instances, objects, json } => {
             let sizes = vec![("INSTANCES", instances.to_string()), ("OBJECTS", objects.to_string())];
             let figures = scripted::measure("large_cloud/node_check.sh", sizes).await?;
+            figures.into_iter().for_each(results::note_figure);
+            (Vec::new(), json)
+        }
+        Bench::ProjectFile { json } => {
+            let figures = scripted::measure("project_files/large.sh", Vec::new()).await?;
             figures.into_iter().for_each(results::note_figure);
             (Vec::new(), json)
         }

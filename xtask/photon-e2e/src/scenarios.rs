@@ -47,6 +47,7 @@ mod power_cuts;
 mod predictions;
 mod prefixes;
 mod problems;
+mod project_files;
 mod public_dns;
 mod recovery;
 mod redundancy;

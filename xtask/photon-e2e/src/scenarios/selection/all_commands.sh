@@ -25,6 +25,7 @@ call() {
 
 # The reads that show the effects of a command, by its first two words or else its first.
 declare -A lists=(
+    [apply]='net list'
     [dns]='dns zone list'
     [dns key]='dns key list default.test'
     [dns secondary]='dns secondary list default.test'

@@ -1,0 +1,24 @@
+//! `photon diff`, `apply` and `export` against real clouds.
+
+use anyhow::Result;
+
+use super::{
+    Run,
+    scripts::{run_script, script},
+};
+
+pub(super) async fn apply_changes_nothing_by_surprise(run: Run) -> Result<()> {
+    script(run, "project_files/safety.sh").await
+}
+
+pub(super) async fn project_files_work_on_chainfire(run: Run) -> Result<()> {
+    run_script(run.dir.clone(), "project_files/safety.sh", vec![("METADATA", "chainfire".to_owned())]).await
+}
+
+pub(super) async fn random_projects_survive_export_and_apply(run: Run) -> Result<()> {
+    run_script(run.dir.clone(), "project_files/round_trips.sh", vec![("SEED", run.seed.to_string())]).await
+}
+
+pub(super) async fn killed_apply_is_finished_by_a_repeat(run: Run) -> Result<()> {
+    script(run, "project_files/kills.sh").await
+}
