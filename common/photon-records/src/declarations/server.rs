@@ -134,7 +134,7 @@ impl Declarations for Api {
         let responses = stream::try_unfold(session, move |mut session| async move {
             let expired = |_elapsed| Status::deadline_exceeded("a dry run lasts at most 10 minutes");
             let response = timeout_at(deadline, session.next()).await.map_err(expired)??;
-            Ok(response.map(|response| (response, session)))
+            Ok::<_, Status>(response.map(|response| (response, session)))
         });
         Ok(Response::new(responses.boxed()))
     }

@@ -94,6 +94,7 @@ impl Transaction<'_, '_> {
     ) -> Result<Option<SiteRecord>, EditError> {
         // Listeners that bring their own names work without a site.
         let is_optional = spec.dns_names.as_ref().is_none_or(|list| list.names.is_empty())
+            && !listeners.is_empty()
             && listeners.iter().all(|listener| listener.host_names.is_some());
         match Box::pin(self.editor.owners_gate.require("a site with these settings")).await {
             Err(_closed) if is_optional => return Ok(None),

@@ -4,7 +4,7 @@ use std::error::Error as _;
 
 use futures::{FutureExt as _, future::join_all};
 use metadata_store::Version;
-use photon_records::{CommitError, Listed};
+use photon_records::{CommitError, Listed, declarations::dry_run};
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{
     AttachVolumeRequest, CreateInstanceRequest, DeleteInstanceRequest, DetachVolumeRequest,
@@ -177,6 +177,10 @@ impl Instances for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let mut request = request.into_inner();
         let project = self.projects.resolve(&caller, &request.project).await?;
+        // Opening a backup repository may create its bucket.
+        if !request.backup.is_empty() && dry_run::is_active() {
+            return Err(Status::unimplemented("a launch from a backup has no dry run"));
+        }
         let backup = self.backup_to_restore(&caller, &project, &mut request).await?;
         // Run detached, so that a cancelled call does not leak ports.
         let creation = self.clone().create((project, caller.author()), request, backup, Vec::new());
