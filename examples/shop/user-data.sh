@@ -4,8 +4,8 @@ command -v busybox || { apt-get update && apt-get install -y busybox; }
 mkdir -p /srv/shop/cgi-bin /var/lib/cloud/scripts/per-boot
 cat > /srv/shop/cgi-bin/index.cgi <<'CGI'
 #!/bin/sh
-bucket=http://s3.internal:9000/shop
-s3() { curl -fs --aws-sigv4 aws:amz:us-east-1:s3 --user 'KEY' -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "$@"; }
+bucket=http://s3.internal:9000/${var.bucket}
+s3() { curl -fs --aws-sigv4 aws:amz:us-east-1:s3 --user '${access-key.shop.id}:${access-key.shop.secret}' -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "$@"; }
 case $REQUEST_METHOD in
     POST) page=$(cat /proc/sys/kernel/random/uuid) && s3 -X PUT --data-binary @- "$bucket/orders/$page" ;;
     *) page=$(s3 "$bucket/index.html") ;;

@@ -13,7 +13,7 @@ use crate::{
     db, dns, doctor, image, lb, login, migrate, net, node, notify,
     outcome::report,
     output::Output,
-    pki, project, secret, silence, status, storage, token, user, vm, why,
+    pki, project, project_file, secret, silence, status, storage, token, user, vm, why,
 };
 
 const EXAMPLES: &str = "Examples:
@@ -258,6 +258,8 @@ enum Command {
     /// Manage projects, each with its own buckets, load balancers, networks and instances.
     #[command(subcommand, after_help = PROJECT_EXAMPLES)]
     Project(project::ProjectCommand),
+    #[command(flatten)]
+    ProjectFile(project_file::Command),
     /// Manage nodes: their state, usage, maintenance and removal.
     #[command(subcommand, after_help = NODE_EXAMPLES)]
     Node(node::Command),
@@ -331,6 +333,7 @@ impl Command {
                 | Command::Net(_)
                 | Command::Vm(_)
                 | Command::Image(_)
+                | Command::ProjectFile(_)
                 | Command::Node(_)
                 | Command::Notify(_)
                 | Command::Secret(_)
@@ -393,6 +396,9 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         }
         Command::Project(command) => {
             block_on(project::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
+        }
+        Command::ProjectFile(command) => {
+            block_on(project_file::dispatch(command, cli.context.as_deref(), cli.output, cli.timeout_s))
         }
         Command::Backup(backup) => block_on(photon_backup::run_backup(*backup, servers, cli.output)),
         Command::Restore(restore) => block_on(photon_backup::run_restore(*restore, servers)),

@@ -87,7 +87,7 @@ fn owner_name(name: &str, zone: &str) -> String {
 }
 
 /// Resolves `name` against `zone` to a fully qualified name.
-fn qualify_in_zone(name: &str, zone: &str) -> String {
+pub(crate) fn qualify_in_zone(name: &str, zone: &str) -> String {
     let zone = absolute(zone);
     if name == "@" || name.is_empty() {
         return zone;

@@ -4,17 +4,17 @@
 //! pending. `photon lb show` prints the status that each node reports for a load balancer.
 
 mod access;
-mod acme;
+pub(crate) mod acme;
 mod acme_ca;
 mod address_pool;
 mod balancer;
 mod certificate;
-mod check;
-mod client_options;
-mod condition;
+pub(crate) mod check;
+pub(crate) mod client_options;
+pub(crate) mod condition;
 mod errors;
 pub(crate) mod forward;
-mod https;
+pub(crate) mod https;
 mod listener;
 mod lists;
 mod logs;
@@ -22,17 +22,17 @@ mod member;
 mod member_stats;
 mod names;
 pub(crate) mod node;
-mod parse;
+pub(crate) mod parse;
 mod policy;
 mod pool;
 mod rewrite;
 mod rows;
 mod show;
-mod site;
+pub(crate) mod site;
 mod stats;
-mod target;
+pub(crate) mod target;
 mod tls;
-mod transport;
+pub(crate) mod transport;
 mod usage;
 
 use anyhow::Result;

@@ -27,6 +27,7 @@ mod node;
 mod notify;
 mod pki;
 mod project;
+mod project_file;
 mod question;
 #[cfg(test)]
 mod reference;

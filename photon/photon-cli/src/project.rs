@@ -33,7 +33,7 @@ pub(crate) enum ProjectCommand {
     },
     /// List projects. The `default` project always exists.
     List,
-    /// Show a project's usage and quotas.
+    /// Show a project's usage, quotas and resources.
     Show {
         /// Project name or ID. Default: the selected project, else yours; for operators, `default`.
         #[arg(id = "subject", value_name = "PROJECT")]

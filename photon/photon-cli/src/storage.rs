@@ -2,18 +2,18 @@
 //! Other S3 features are left to standard S3 tools.
 
 mod bucket;
-mod clear;
+pub(crate) mod clear;
 mod disk;
 mod doctor;
 mod event;
 mod field_case;
 mod import;
 mod key;
-mod local_cloud;
-mod object;
+pub(crate) mod local_cloud;
+pub(crate) mod object;
 mod orphan;
 mod placement;
-mod policy;
+pub(crate) mod policy;
 mod profile;
 mod quota;
 mod replication;

@@ -2,9 +2,10 @@
 
 use clap::Command;
 
-pub(super) const GROUPS: [(&str, &[&str]); 6] = [
+pub(super) const GROUPS: [(&str, &[&str]); 7] = [
     ("Setup", &["up", "down", "uninstall", "login", "logout", "whoami", "context", "console"]),
     ("Workload", &["vm", "image", "net", "lb", "dns", "storage", "db"]),
+    ("Project file", &["diff", "apply", "export"]),
     ("Access", &["project", "user", "role", "token", "session", "oidc", "audit"]),
     ("Monitoring", &["status", "doctor", "why", "silence", "logs", "notify", "cluster"]),
     ("Maintenance", &["node", "backup", "restore", "secret", "pki", "migrate"]),

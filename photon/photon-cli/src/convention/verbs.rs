@@ -1,11 +1,11 @@
 //! The words that may end a command, by their effect.
 
-const READING: &str = "audit ca check completions credentials doctor export exposed flows get graph history \
-    list logs man members names plan pools presign scan schedules services show stats status top trace \
+const READING: &str = "audit ca check completions credentials diff doctor export exposed flows get graph \
+    history list logs man members names plan pools presign scan schedules services show stats status top trace \
     usage watch whoami why";
 const REMOVING: &str = "delete disallow discard end remove reset revoke uninstall unlink unschedule";
-const CHANGING: &str = "acls add adopt all allow assign attach block capture change-password clone close \
-    complete confirm-ds connect console copy cordon create defaults detach disable disconnect down drain \
+const CHANGING: &str = "acls add adopt all allow apply assign attach block capture change-password clone \
+    close complete confirm-ds connect console copy cordon create defaults detach disable disconnect down drain \
     enable exec fetch forward grant hand-over import init invite issue launch limit link login logout \
     maintenance move name open pack passphrase pause plug private promote prune public put recover rename \
     replace require reset-password resize restart restore resume rollback rollover run schedule scheme \

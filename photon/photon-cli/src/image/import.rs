@@ -5,8 +5,12 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
 use futures::stream;
+use photon_records::declarations::v1::Declaration;
 use photon_runtime::output::remark;
-use plasmavmc_proto::v1::{Image, ImageFormat, ImageSpec, ImportImageRequest, import_image_request::Step};
+use plasmavmc_proto::v1::{
+    Image, ImageFormat, ImageSpec, ImportImageRequest, images_client::ImagesClient,
+    import_image_request::Step,
+};
 use tokio::sync::mpsc;
 use tonic::Request;
 
@@ -15,6 +19,7 @@ use super::{
     source::{self, STDIN, Source},
 };
 use crate::{
+    connect::AuthChannel,
     failure::Misuse,
     storage::Progress,
     vm::{Session, check_response, parse},
@@ -143,23 +148,35 @@ fn default_name(file: &Path) -> Result<String> {
 /// Imports an image and prints it.
 pub(super) async fn run(args: Import, session: &Session) -> Result<()> {
     let spec = args.spec(session.project())?;
-    let mut sources = vec![Source::open(&args.file).await?];
-    if let Some(initrd) = &args.initrd {
-        sources.push(Source::open(initrd).await?);
-    }
-    let progress = Progress::new(sources.iter().map(|source| source.bytes).sum());
-    let image = progress.display_during(import(spec, &mut sources, &progress, session)).await?;
+    let paths: Vec<&Path> = [args.file.as_path()].into_iter().chain(args.initrd.as_deref()).collect();
+    let image = upload(spec, &paths, session.client.images(), None).await?;
     let row = ImageRow::from(image);
     session.output.row(&row)?;
     remark(&format!("To launch an instance from it: {}", session.command(&["launch", &row.display_name()])));
     Ok(())
 }
 
+/// Imports an image, or a kernel and its initrd, and shows the progress.
+pub(crate) async fn upload(
+    spec: ImageSpec,
+    paths: &[&Path],
+    images: ImagesClient<AuthChannel>,
+    declaration: Option<&Declaration>,
+) -> Result<Image> {
+    let mut sources = Vec::new();
+    for path in paths {
+        sources.push(Source::open(path).await?);
+    }
+    let progress = Progress::new(sources.iter().map(|source| source.bytes).sum());
+    progress.display_during(import(spec, &mut sources, &progress, images, declaration)).await
+}
+
 async fn import(
     spec: ImageSpec,
     sources: &mut [Source],
     progress: &Progress,
-    session: &Session,
+    mut images: ImagesClient<AuthChannel>,
+    declaration: Option<&Declaration>,
 ) -> Result<Image> {
     let error_context = format!("image {} was not imported", spec.name);
     let (sender, receiver) = mpsc::channel(READ_AHEAD_CHUNKS);
@@ -168,8 +185,10 @@ async fn import(
         Some((ImportImageRequest { step }, steps))
     };
     // No timeout: the duration depends on the image size.
-    let request = Request::new(stream::unfold(receiver, next));
-    let mut images = session.client.images();
+    let mut request = Request::new(stream::unfold(receiver, next));
+    if let Some(declaration) = declaration {
+        declaration.attach(&mut request);
+    }
     let mut call = Box::pin(images.import_image(request));
     let response = tokio::select! {
         response = &mut call => response,

@@ -33,7 +33,7 @@ pub(crate) struct Source {
 }
 
 /// Returns `path` as a string if it is an HTTP or HTTPS URL.
-pub(super) fn url(path: &Path) -> Option<&str> {
+pub(crate) fn url(path: &Path) -> Option<&str> {
     let (scheme, _) = path.to_str()?.split_once("://")?;
     path.to_str().filter(|_| ["http", "https"].iter().any(|known| scheme.eq_ignore_ascii_case(known)))
 }

@@ -32,7 +32,7 @@ pub(super) struct AcmeRow {
 
 /// How the CA validates the host names.
 #[derive(Debug, Default, Args)]
-pub(super) struct ChallengeArgs {
+pub(crate) struct ChallengeArgs {
     /// How the CA validates the names. Default: auto, which tries each type that is possible.
     #[arg(long, value_enum, ignore_case = true, value_name = "TYPE")]
     acme_challenge: Option<Challenge>,
@@ -135,7 +135,7 @@ impl Session {
     /// Waits until the CA has issued a certificate other than `old_fingerprint` and every node serves it.
     /// Returns the current certificate and the order's result, which is [`NotApplied`] if it failed or timed
     /// out.
-    pub(super) async fn wait_until_issued(
+    pub(crate) async fn wait_until_issued(
         &self,
         reference: &str,
         old_fingerprint: &str,

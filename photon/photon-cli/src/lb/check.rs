@@ -8,7 +8,7 @@ use crate::convention::duration;
 
 /// The value of `--check`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Check {
+pub(crate) enum Check {
     None,
     Tcp,
     /// An HTTP request, with an optional path.
@@ -18,6 +18,21 @@ enum Check {
     Tls,
     Udp,
     Grpc,
+}
+
+impl Check {
+    /// Returns the monitor's type and path.
+    pub(crate) fn into_proto(self) -> (HealthMonitorType, Option<String>) {
+        match self {
+            Self::None => (HealthMonitorType::None, None),
+            Self::Tcp => (HealthMonitorType::Tcp, None),
+            Self::Http(path) => (HealthMonitorType::Http, path),
+            Self::Https(path) => (HealthMonitorType::Https, path),
+            Self::Tls => (HealthMonitorType::TlsHello, None),
+            Self::Udp => (HealthMonitorType::UdpConnect, None),
+            Self::Grpc => (HealthMonitorType::Grpc, None),
+        }
+    }
 }
 
 /// Health check options for a pool's members.
@@ -66,16 +81,7 @@ impl CheckArgs {
     /// Builds the spec. Omitted options get their defaults in a new pool and keep their values in an existing
     /// one.
     pub(super) fn spec(self) -> HealthMonitorSpec {
-        let (kind, url_path) = match self.check {
-            None => (HealthMonitorType::Unspecified, None),
-            Some(Check::None) => (HealthMonitorType::None, None),
-            Some(Check::Tcp) => (HealthMonitorType::Tcp, None),
-            Some(Check::Http(path)) => (HealthMonitorType::Http, path),
-            Some(Check::Https(path)) => (HealthMonitorType::Https, path),
-            Some(Check::Tls) => (HealthMonitorType::TlsHello, None),
-            Some(Check::Udp) => (HealthMonitorType::UdpConnect, None),
-            Some(Check::Grpc) => (HealthMonitorType::Grpc, None),
-        };
+        let (kind, url_path) = self.check.map(Check::into_proto).unwrap_or_default();
         HealthMonitorSpec {
             r#type: kind.into(),
             delay_ms: self.check_interval_ms,
@@ -91,7 +97,7 @@ impl CheckArgs {
     }
 }
 
-fn check(text: &str) -> Result<Check, &'static str> {
+pub(crate) fn check(text: &str) -> Result<Check, &'static str> {
     let (kind, path) = text.split_once(':').map_or((text, None), |(kind, path)| (kind, Some(path)));
     match (kind.to_ascii_lowercase().as_str(), path) {
         ("none", None) => Ok(Check::None),

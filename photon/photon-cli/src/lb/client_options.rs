@@ -11,7 +11,7 @@ use tonic::Code;
 use super::{Session, lists::replacement};
 
 /// Parses the value of `--persistence`.
-pub(super) fn persistence(text: &str) -> Result<SessionPersistence, &'static str> {
+pub(crate) fn persistence(text: &str) -> Result<SessionPersistence, &'static str> {
     let (kind, cookie) = text.split_once(':').map_or((text, ""), |(kind, cookie)| (kind, cookie));
     let kind = match kind.to_ascii_lowercase().replace('_', "-").as_str() {
         "none" => Type::None,
@@ -31,7 +31,7 @@ pub(super) fn persistence(text: &str) -> Result<SessionPersistence, &'static str
 }
 
 /// Formats session persistence in the syntax of `--persistence`.
-pub(super) fn format_persistence(persistence: &SessionPersistence) -> String {
+pub(crate) fn format_persistence(persistence: &SessionPersistence) -> String {
     match persistence.r#type() {
         Type::Unspecified | Type::None => "none".to_owned(),
         Type::SourceIp => "source-ip".to_owned(),

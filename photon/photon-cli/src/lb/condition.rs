@@ -34,7 +34,7 @@ const RULE_TYPES: [(&str, RuleType, bool); 9] = [
 ];
 
 /// Parses a condition.
-pub(super) fn condition(text: &str) -> Result<PolicyRule, String> {
+pub(crate) fn condition(text: &str) -> Result<PolicyRule, String> {
     try_parse(text).ok_or_else(|| SYNTAX_ERROR.to_owned())
 }
 
@@ -64,7 +64,7 @@ fn try_parse(text: &str) -> Option<PolicyRule> {
 }
 
 /// Formats a rule in the syntax that [`condition`] parses.
-pub(super) fn format_rule(rule: &PolicyRule) -> String {
+pub(crate) fn format_rule(rule: &PolicyRule) -> String {
     let part = RULE_TYPES.iter().find(|(_, kind, _)| *kind == rule.r#type()).map_or("?", |(part, ..)| *part);
     let compare_type = match rule.compare_type() {
         CompareType::Unspecified => CompareType::EqualTo,

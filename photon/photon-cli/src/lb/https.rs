@@ -49,7 +49,7 @@ impl Protocol {
 
 /// The certificate of a new load balancer.
 #[derive(Debug, Args)]
-pub(super) struct Identity {
+pub(crate) struct Identity {
     /// Serve HTTPS on all ports except 80 with this certificate: an existing certificate's name, or a PEM
     /// file.
     #[arg(long, value_name = "NAME|FILE")]
@@ -67,7 +67,7 @@ pub(super) struct Identity {
 
 impl Identity {
     /// Uses the given certificate, or else requests an ACME certificate for `hosts`.
-    pub(super) fn for_hosts(
+    pub(crate) fn for_hosts(
         certificate: Option<String>,
         key: Option<PathBuf>,
         hosts: &[String],
@@ -83,7 +83,7 @@ impl Identity {
 
     /// Sets each listener's protocol and certificate. Returns the certificate to create under `name`, if a
     /// new one is needed.
-    pub(super) fn apply(
+    pub(crate) fn apply(
         self,
         name: &str,
         ports: &[Port],

@@ -12,7 +12,7 @@ use crate::failure::Misuse;
 
 /// A listener port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Port {
+pub(crate) struct Port {
     pub(super) number: u16,
     /// The protocol, if one was specified.
     pub(super) protocol: Option<Protocol>,
@@ -37,7 +37,7 @@ impl Display for Port {
 }
 
 /// Parses a port with an optional protocol: `80`, `80/http`, `443/https`, `5432/tcp` or `53/udp`.
-pub(super) fn port(text: &str) -> Result<Port, String> {
+pub(crate) fn port(text: &str) -> Result<Port, String> {
     let (number, protocol) = match text.split_once('/') {
         None => (text, None),
         Some((number, suffix)) => match Protocol::from_str(suffix, true) {
@@ -84,7 +84,7 @@ fn address_error(text: &str) -> &'static str {
 }
 
 /// Fails with a usage error that names the first duplicate value.
-pub(super) fn ensure_unique<T: PartialEq + Display>(values: &[T]) -> Result<(), Misuse> {
+pub(crate) fn ensure_unique<T: PartialEq + Display>(values: &[T]) -> Result<(), Misuse> {
     let duplicate = values.iter().enumerate().find(|(index, value)| values[..*index].contains(value));
     duplicate.map_or(Ok(()), |(_, value)| Err(Misuse(format!("{value} is given twice; nothing was changed"))))
 }

@@ -37,7 +37,7 @@ use crate::{outcome::report, question::confirm};
 mod update;
 
 /// The description that marks a certificate for deletion with its last site.
-const SITE_CERTIFICATE: &str = "created with a site";
+pub(crate) const SITE_CERTIFICATE: &str = "created with a site";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SiteCommand {
@@ -201,7 +201,7 @@ async fn add(options: Add, session: &Session) -> Result<()> {
     balancer::submit(spec, uses_acme, options.wait, session).await
 }
 
-fn https_redirect() -> PolicySpec {
+pub(crate) fn https_redirect() -> PolicySpec {
     let any_path = PolicyRule {
         r#type: RuleType::Path.into(),
         compare_type: CompareType::StartsWith.into(),

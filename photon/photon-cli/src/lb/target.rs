@@ -8,7 +8,7 @@ use super::parse;
 
 /// A member, or a group of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Target {
+pub(crate) enum Target {
     Address(SocketAddr),
     InSubnet(SocketAddr, String),
     Instance(String, u16),
@@ -20,7 +20,7 @@ pub(super) enum Target {
 impl Target {
     /// Reads `ADDRESS:PORT`, `HOST:PORT`, `ADDRESS:PORT@SUBNET`, `instance:NAME:PORT`, `port:NAME:PORT` or
     /// `group:NAME:PORT`.
-    pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
+    pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
         let (kind, rest) = text.split_once(':').unwrap_or_default();
         let variant = match (kind.to_ascii_lowercase().as_str(), text.split_once('@')) {
             ("instance", _) => Self::Instance,
@@ -46,7 +46,7 @@ impl Target {
     }
 
     /// Returns the member spec, or `None` for a group or host name.
-    pub(super) fn member(&self) -> Option<MemberSpec> {
+    pub(crate) fn member(&self) -> Option<MemberSpec> {
         let with_port = |port: u16| MemberSpec { protocol_port: Some(port.into()), ..MemberSpec::default() };
         let with_address = |address: SocketAddr| MemberSpec {
             address: Some(address.ip().to_string()),

@@ -7,7 +7,7 @@ use super::{https::Protocol, parse::Port};
 
 /// Backend protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum BackendProtocol {
+pub(crate) enum BackendProtocol {
     /// HTTP/1.1.
     Http,
     /// HTTP/2, as used by gRPC servers.
@@ -113,7 +113,7 @@ fn udp_pool_name(name: &str) -> String {
 }
 
 /// Builds the listener for one of a new load balancer's ports.
-pub(super) fn listener_spec(port: Port, name: &str, ports: &[Port]) -> ListenerSpec {
+pub(crate) fn listener_spec(port: Port, name: &str, ports: &[Port]) -> ListenerSpec {
     let needs_udp_pool = port.is_udp() && ports.iter().any(|port| !port.is_udp());
     ListenerSpec {
         name: Some(port.listener_name(name)),
@@ -125,7 +125,7 @@ pub(super) fn listener_spec(port: Port, name: &str, ports: &[Port]) -> ListenerS
 
 /// Builds a new load balancer's pools. A mix of UDP and other ports needs two pools with the same members.
 /// `choice` sets the protocol of the first pool, and defaults to one that suits the ports.
-pub(super) fn pool_specs(pool: PoolSpec, choice: Option<BackendProtocol>, ports: &[Port]) -> Vec<PoolSpec> {
+pub(crate) fn pool_specs(pool: PoolSpec, choice: Option<BackendProtocol>, ports: &[Port]) -> Vec<PoolSpec> {
     let (udp_ports, stream_ports): (Vec<Port>, Vec<Port>) =
         ports.iter().copied().partition(|port| port.is_udp());
     let is_tcp = stream_ports.iter().all(|port| port.protocol == Some(Protocol::Tcp));

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::addresses::{self, Range};
 
 /// Validates a CIDR, such as 10.0.0.0/24.
-pub(super) fn cidr(text: &str) -> Result<String, String> {
+pub(crate) fn cidr(text: &str) -> Result<String, String> {
     if addresses::network(text).is_some() {
         return Ok(text.to_owned());
     }
@@ -29,7 +29,7 @@ pub(super) fn prefix(text: &str) -> Result<String, &'static str> {
 }
 
 /// Parses a gateway address. `none` yields an empty string.
-pub(super) fn gateway(text: &str) -> Result<String, &'static str> {
+pub(crate) fn gateway(text: &str) -> Result<String, &'static str> {
     match text {
         "none" | "" => Ok(String::new()),
         _ => address(text).map_err(|_expected| "expected an address, such as 10.0.0.1, or none"),
@@ -37,13 +37,13 @@ pub(super) fn gateway(text: &str) -> Result<String, &'static str> {
 }
 
 /// Validates an IP address. An empty string is accepted too.
-pub(super) fn address(text: &str) -> Result<String, &'static str> {
+pub(crate) fn address(text: &str) -> Result<String, &'static str> {
     let is_address = text.is_empty() || text.parse::<IpAddr>().is_ok();
     is_address.then(|| text.to_owned()).ok_or("expected an address, such as 10.0.0.5 or fd00:1::5")
 }
 
 /// Parses an allocation range. An empty string yields the default value.
-pub(super) fn range(text: &str) -> Result<AddressRange, &'static str> {
+pub(crate) fn range(text: &str) -> Result<AddressRange, &'static str> {
     if text.is_empty() {
         return Ok(AddressRange::default());
     }
@@ -52,7 +52,7 @@ pub(super) fn range(text: &str) -> Result<AddressRange, &'static str> {
 }
 
 /// Parses a route written as `CIDR=NEXT_HOP`. An empty string yields the default value.
-pub(super) fn route(text: &str) -> Result<Route, &'static str> {
+pub(crate) fn route(text: &str) -> Result<Route, &'static str> {
     if text.is_empty() {
         return Ok(Route::default());
     }

@@ -24,16 +24,16 @@ const ALL: &str = "all";
 
 /// The protocol and ports that a rule matches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Traffic {
+pub(crate) struct Traffic {
     /// The IP protocol number, or `None` for all protocols.
-    pub(super) protocol: Option<u32>,
+    pub(crate) protocol: Option<u32>,
     /// The first and last port. For ICMP, the type and the optional code.
-    pub(super) ports: (Option<u32>, Option<u32>),
+    pub(crate) ports: (Option<u32>, Option<u32>),
 }
 
 /// The source of an ingress rule or the destination of an egress rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Remote {
+pub(crate) enum Remote {
     Any,
     /// A CIDR.
     Prefix {
@@ -47,7 +47,7 @@ pub(super) enum Remote {
 }
 
 /// Parses a traffic argument: `tcp:443`, `tcp:8000-8100`, `icmp:8`, `icmp:3/4`, `all`, or a protocol number.
-pub(super) fn traffic(text: &str) -> Result<Traffic, &'static str> {
+pub(crate) fn traffic(text: &str) -> Result<Traffic, &'static str> {
     try_parse_traffic(text).ok_or(TRAFFIC_SYNTAX_ERROR)
 }
 
@@ -84,7 +84,7 @@ fn is_icmp(protocol: u32) -> bool {
 }
 
 /// Parses a rule's remote end: `10.0.0.0/8`, `group:db`, `addresses:office`, `hosts` or `all`.
-pub(super) fn remote(text: &str) -> Result<Remote, &'static str> {
+pub(crate) fn remote(text: &str) -> Result<Remote, &'static str> {
     let expected = "expected a network, such as 10.0.0.0/8, group:NAME, addresses:NAME, hosts or all";
     let remote = match text.split_once(':') {
         _ if text == ALL => Remote::Any,
@@ -118,7 +118,7 @@ pub(super) fn direction(from: Vec<Remote>, to: Vec<Remote>) -> (Direction, Vec<R
 
 /// Returns the rules for every combination of traffic and remote. Duplicates are removed: for example, `icmp`
 /// and `icmpv6` yield the same IPv6 rule.
-pub(super) fn specs(direction: Direction, traffic: &[Traffic], remotes: &[Remote]) -> Vec<RuleSpec> {
+pub(crate) fn specs(direction: Direction, traffic: &[Traffic], remotes: &[Remote]) -> Vec<RuleSpec> {
     let pairs = traffic.iter().flat_map(|traffic| remotes.iter().map(move |remote| (*traffic, remote)));
     let candidates = pairs.flat_map(|(traffic, remote)| {
         ethertypes(traffic, remote).iter().map(move |ethertype| spec(direction, *ethertype, traffic, remote))
@@ -231,7 +231,7 @@ impl RuleRow {
 
 impl Traffic {
     /// Formats the traffic in command-line syntax.
-    pub(super) fn text(self) -> String {
+    pub(crate) fn text(self) -> String {
         let Some(protocol) = self.protocol else { return ALL.to_owned() };
         let name = PROTOCOLS.iter().find(|(_, number)| *number == protocol);
         let name = name.map_or_else(|| protocol.to_string(), |(name, _)| (*name).to_owned());

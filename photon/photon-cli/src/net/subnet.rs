@@ -232,7 +232,7 @@ impl Row for SubnetRow {
 }
 
 /// Returns the default subnet name, e.g. `shop-10.0.1.0`.
-pub(super) fn default_name(network: &str, cidr: &str) -> String {
+pub(crate) fn default_name(network: &str, cidr: &str) -> String {
     let first = cidr.split_once('/').map_or(cidr, |(first, _)| first);
     format!("{network}-{first}")
 }

@@ -26,6 +26,7 @@ use crate::{
     context::Context,
     convention::json,
     output::{Output, Row, line, remark},
+    project_file::inventory::{self, ResourceRow},
 };
 
 /// Project quotas. Omitted ones are unchanged.
@@ -197,8 +198,18 @@ impl ProjectUsage {
     }
 }
 
-/// Prints a project's usage and quotas in all services of the context.
+/// Prints a project's usage, quotas and resources.
 pub(super) async fn show(project: &str, context: &Context, timeout_s: u64, output: Output) -> Result<()> {
+    let usage = read_usage(project, context, timeout_s).await?;
+    // The quotas are useful even if a node is too old to list the resources.
+    let resources = Box::pin(inventory::list(context, project, timeout_s)).await;
+    let resources =
+        resources.inspect_err(|error| remark(&format!("The project's resources are unknown: {error}")));
+    print(&usage, resources.ok().as_deref(), output)
+}
+
+/// Collects a project's usage and quotas from all services of the context.
+async fn read_usage(project: &str, context: &Context, timeout_s: u64) -> Result<ProjectUsage> {
     let mut usage = ProjectUsage { name: project.to_owned(), ..ProjectUsage::default() };
     let error_context = "the project cannot be shown";
     // A context without any service gets the error for a missing LightningSTOR, which explains how to add it.
@@ -242,9 +253,25 @@ pub(super) async fn show(project: &str, context: &Context, timeout_s: u64, outpu
             .context(error_context)?;
     }
     Box::pin(usage.add_database(context, project)).await?;
+    Ok(usage)
+}
+
+fn print(usage: &ProjectUsage, resources: Option<&[ResourceRow]>, output: Output) -> Result<()> {
     match output {
-        Output::Json => line(&serde_json::to_string_pretty(&usage.json())?)?,
-        Output::Table => output.rows(&usage.quotas)?,
+        Output::Json => {
+            let mut json = usage.json();
+            if let Some(resources) = resources {
+                json["resources"] = serde_json::to_value(resources)?;
+            }
+            line(&serde_json::to_string_pretty(&json)?)?;
+        }
+        Output::Table => {
+            output.rows(&usage.quotas)?;
+            if let Some(resources @ [_, ..]) = resources {
+                line("")?;
+                output.rows(resources)?;
+            }
+        }
     }
     if output == Output::Table && !usage.domains.is_empty() {
         remark(&format!("Domains: {}", usage.domains.join(", ")));
@@ -315,7 +342,7 @@ pub(super) async fn limit(limit: Limit, context: &Context, timeout_s: u64, outpu
     Box::pin(budgets.set(&project, context, timeout_s)).await.with_context(partial_error_context)?;
     Box::pin(metadata.set(&project, context, timeout_s)).await.with_context(partial_error_context)?;
     Box::pin(database.set(&project, context, timeout_s)).await.with_context(partial_error_context)?;
-    show(&project, context, timeout_s, output).await
+    print(&read_usage(&project, context, timeout_s).await?, None, output)
 }
 
 #[cfg(test)]

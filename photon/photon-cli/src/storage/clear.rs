@@ -7,7 +7,7 @@ const DELETE_CONCURRENCY: usize = 32;
 
 /// The versions that are deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Versions {
+pub(crate) enum Versions {
     Current,
     All,
     /// All versions, including those under a legal hold or governance-mode retention.
@@ -16,7 +16,7 @@ pub(super) enum Versions {
 
 /// Deletes the selected versions of all objects under `prefix`, and returns their count. On failure, some may
 /// already be deleted.
-pub(super) async fn clear(s3: &S3, bucket: &str, prefix: &str, versions: Versions) -> Result<usize, S3Error> {
+pub(crate) async fn clear(s3: &S3, bucket: &str, prefix: &str, versions: Versions) -> Result<usize, S3Error> {
     let mut pages = Pages::new(s3, bucket, prefix, versions != Versions::Current);
     let mut count = 0;
     while let Some(page) = pages.next().await? {

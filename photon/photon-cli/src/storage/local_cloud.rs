@@ -126,7 +126,7 @@ pub(super) async fn with_s3<T>(
     Cloud::open(client, context).await?.run_on_bucket(bucket, error_context, work).await
 }
 
-async fn create_session(client: &LightningStor, is_read_only: bool) -> Result<Account, Status> {
+pub(crate) async fn create_session(client: &LightningStor, is_read_only: bool) -> Result<Account, Status> {
     let request = CreateSessionRequest { project: client.project.clone(), is_read_only, lifetime_s: 0 };
     let response = client.sessions().create_session(client.request(request)).await?;
     let Session { endpoint, region, access_key, secret_key, session_token, .. } = response.into_inner();

@@ -3,7 +3,7 @@
 //! An object is written as the path `BUCKET/KEY`. A bare bucket, or a path that ends with a slash, is treated
 //! as a directory.
 
-mod content_type;
+pub(crate) mod content_type;
 mod fetch;
 mod files;
 mod get;

@@ -75,7 +75,7 @@ pub(crate) enum PolicyCommand {
 }
 
 /// Rejects wildcards and policy variables, which would grant more access than requested.
-fn parse_prefix(text: &str) -> Result<String, &'static str> {
+pub(crate) fn parse_prefix(text: &str) -> Result<String, &'static str> {
     match text.contains(['*', '?']) || text.contains("${") {
         true => Err("expected a literal key prefix, without wildcards"),
         false => Ok(text.to_owned()),
@@ -176,7 +176,7 @@ async fn make_private(s3: &S3, bucket: &str) -> Result<(), S3Error> {
 
 /// Builds a public access block configuration. Given the current one, it allows public policies and keeps the
 /// ACL settings; given `None`, it blocks everything.
-fn public_access(current: Option<&str>) -> String {
+pub(crate) fn public_access(current: Option<&str>) -> String {
     let is_blocked = current.is_none();
     let is_set = |setting: &str| current.is_none_or(|current| current.contains(setting));
     let blocks_acls = is_set("<BlockPublicAcls>true");
@@ -191,21 +191,21 @@ fn public_access(current: Option<&str>) -> String {
 
 /// A bucket policy, with the public-read statement split from the other statements.
 #[derive(Debug)]
-struct Policy {
+pub(crate) struct Policy {
     /// The top-level fields other than `Statement`.
     top_level: Map<String, Value>,
     statements: Vec<Value>,
     /// The resource ARNs of the public-read statement.
-    public_arns: Vec<Value>,
+    pub(crate) public_arns: Vec<Value>,
 }
 
 impl Policy {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let top_level = Map::from_iter([("Version".to_owned(), json!("2012-10-17"))]);
         Self { top_level, statements: Vec::new(), public_arns: Vec::new() }
     }
 
-    fn parse(text: &str) -> Result<Self, S3Error> {
+    pub(crate) fn parse(text: &str) -> Result<Self, S3Error> {
         let top_level = serde_json::from_str(text);
         let mut top_level: Map<String, Value> =
             top_level.map_err(|error| S3Error::Strange(format!("its policy is not valid JSON: {error}")))?;
@@ -219,7 +219,7 @@ impl Policy {
     }
 
     /// Adds `prefix` to the public-read statement.
-    fn grant_public_read(&mut self, bucket: &str, prefix: &str) {
+    pub(crate) fn grant_public_read(&mut self, bucket: &str, prefix: &str) {
         let resource = json!(format!("arn:aws:s3:::{bucket}/{prefix}*"));
         if !self.public_arns.contains(&resource) {
             self.public_arns.push(resource);
@@ -232,7 +232,7 @@ impl Policy {
     }
 
     /// Serializes the policy. Returns `None` if it has no statements.
-    fn into_json(mut self) -> Option<String> {
+    pub(crate) fn into_json(mut self) -> Option<String> {
         if !self.public_arns.is_empty() {
             self.statements.push(json!({
                 "Sid": PUBLIC_READ_SID,

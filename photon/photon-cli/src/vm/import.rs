@@ -10,7 +10,7 @@ mod ovf;
 mod plan;
 mod proxmox;
 mod vma;
-mod xml;
+pub(crate) mod xml;
 
 use std::{convert::identity, path::PathBuf, thread, time::Duration};
 

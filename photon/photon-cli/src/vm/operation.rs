@@ -18,7 +18,7 @@ pub(crate) struct Wait {
 }
 
 /// Waits for an operation to finish. Returns the instance, or `None` if it was deleted.
-pub(super) async fn wait_until_done(
+pub(crate) async fn wait_until_done(
     operation: Operation,
     wait: &Wait,
     session: &Session,
@@ -31,7 +31,7 @@ pub(super) async fn wait_until_done(
 }
 
 /// Like [`wait_until_done`], for a deletion: `NotFound` counts as success.
-pub(super) async fn wait_until_deleted(operation: Operation, wait: &Wait, session: &Session) -> Result<()> {
+pub(crate) async fn wait_until_deleted(operation: Operation, wait: &Wait, session: &Session) -> Result<()> {
     let is_not_found = |error: &anyhow::Error| {
         error.downcast_ref::<Status>().is_some_and(|status| status.code() == Code::NotFound)
     };

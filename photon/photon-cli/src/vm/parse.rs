@@ -64,7 +64,7 @@ pub(super) fn source(text: &str) -> Result<Source, &'static str> {
 }
 
 /// Parses `NETWORK[,address=ADDRESS][,group=GROUP]`.
-pub(super) fn interface(text: &str) -> Result<InterfaceSpec, &'static str> {
+pub(crate) fn interface(text: &str) -> Result<InterfaceSpec, &'static str> {
     let expected = "expected a network, followed by options for its port, such as shop or shop,address=10.0.0.5,group=web";
     let mut parts = text.split(',');
     let network = parts.next().filter(|network| !network.is_empty() && !network.contains('='));

@@ -60,7 +60,7 @@ fn ssh_dir() -> Result<PathBuf> {
 }
 
 /// Returns the public key for a launch without `--key`, if the cloud has default networks.
-pub(super) async fn default_key(networks: &PrismNet) -> Option<String> {
+pub(crate) async fn default_key(networks: &PrismNet) -> Option<String> {
     let defaults = networks.hosts().get_defaults(networks.request(GetDefaultsRequest {})).await;
     let has_default_networks = defaults.ok()?.into_inner().default_networks;
     let key = has_default_networks.then(public_key)?;

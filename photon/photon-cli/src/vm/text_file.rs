@@ -28,7 +28,7 @@ pub(crate) fn decode(data: &[u8]) -> Option<String> {
 
 /// Converts user data to UTF-8, with LF line endings for scripts. Also returns whether its format is
 /// recognized.
-pub(super) fn normalize_user_data(data: Vec<u8>) -> (Vec<u8>, bool) {
+pub(crate) fn normalize_user_data(data: Vec<u8>) -> (Vec<u8>, bool) {
     let Some(mut text) = decode(&data) else {
         let is_known = data.starts_with(b"\x1f\x8b") || data.starts_with(b"#!");
         return (data, is_known);

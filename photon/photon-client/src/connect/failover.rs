@@ -78,7 +78,7 @@ pub fn is_forwarded(context: &Context) -> bool {
 }
 
 /// Returns a channel to a ready process of a service.
-pub(super) fn open_channel(context: &Context, endpoints: &str) -> Result<AuthChannel> {
+pub fn open_channel(context: &Context, endpoints: &str) -> Result<AuthChannel> {
     Credentials::read(context)?.channel(&choose_process(context, endpoints))
 }
 

@@ -36,7 +36,7 @@ const CONTENT_TYPES: [(&str, &str); 28] = [
 ];
 
 /// Returns the `Content-Type` header for `name`, or no headers if its extension is unknown.
-pub(super) fn headers(name: &str) -> HeaderMap {
+pub(crate) fn headers(name: &str) -> HeaderMap {
     let extension = Path::new(name).extension().and_then(|extension| extension.to_str()).unwrap_or_default();
     let content_type =
         CONTENT_TYPES.into_iter().find(|(candidate, _)| candidate.eq_ignore_ascii_case(extension));

@@ -12,16 +12,16 @@ const DEPTH_MAX: usize = 64;
 const ELEMENTS_MAX: usize = 50_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Element {
+pub(crate) struct Element {
     pub(super) name: String,
     pub(super) children: Vec<Element>,
     attributes: Vec<(String, String)>,
-    text: String,
+    pub(crate) text: String,
 }
 
 impl Element {
     /// Returns a nameless element that contains the document's root.
-    pub(super) fn parse(document: &str) -> Result<Self> {
+    pub(crate) fn parse(document: &str) -> Result<Self> {
         let mut reader = Reader::from_str(document);
         reader.config_mut().expand_empty_elements = true;
         let mut ancestors = Vec::new();
@@ -76,7 +76,7 @@ impl Element {
     }
 
     /// Returns the outermost descendants with this name, in document order.
-    pub(super) fn find_all(&self, name: &str) -> Vec<&Self> {
+    pub(crate) fn find_all(&self, name: &str) -> Vec<&Self> {
         let mut found = Vec::new();
         for child in &self.children {
             if child.name == name {
@@ -88,7 +88,7 @@ impl Element {
         found
     }
 
-    pub(super) fn find(&self, name: &str) -> Option<&Self> {
+    pub(crate) fn find(&self, name: &str) -> Option<&Self> {
         self.find_all(name).first().copied()
     }
 

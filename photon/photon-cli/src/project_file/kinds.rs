@@ -1,0 +1,198 @@
+//! The kinds of resources. Their tables drive parsing, the schema, reading the cloud, planning and export.
+
+pub(super) mod access;
+pub(super) mod balancing;
+pub(super) mod bucket;
+pub(super) mod compute;
+pub(super) mod dns;
+pub(super) mod firewall;
+pub(super) mod instance;
+pub(super) mod listener;
+pub(super) mod network;
+pub(super) mod storage;
+
+use std::{collections::BTreeMap, sync::LazyLock};
+
+use anyhow::Result;
+use prost_reflect::MessageDescriptor;
+use serde_json::Value;
+
+use super::{
+    calls::{Call, Job},
+    field::{Effect, Field, field},
+    plan::Change,
+    resource::{Id, Resource},
+    state::{Listing, Observed},
+    wire::Service,
+};
+
+/// In the order of creation: a kind refers only to earlier ones. Members follow access rules, so that a new site
+/// is never served unprotected.
+pub(super) static ALL: [&Kind; 28] = [
+    &storage::NAMESPACE,
+    &dns::ZONE,
+    &dns::RECORD,
+    &bucket::BUCKET,
+    &storage::OBJECT,
+    &network::NETWORK,
+    &network::SUBNET,
+    &network::ROUTER,
+    &network::ROUTER_SUBNET,
+    &firewall::ADDRESS_GROUP,
+    &firewall::SECURITY_GROUP,
+    &firewall::RULE,
+    &compute::IMAGE,
+    &compute::SSH_KEY,
+    &compute::PLACEMENT_GROUP,
+    &compute::VOLUME,
+    &storage::ACCESS_KEY,
+    &instance::INSTANCE,
+    &compute::ATTACHMENT,
+    &network::FLOATING_IP,
+    &access::CERTIFICATE,
+    &balancing::LOAD_BALANCER,
+    &balancing::POOL,
+    &listener::LISTENER,
+    &listener::POLICY,
+    &access::SITE_RULE,
+    &access::LISTENER_RULE,
+    &balancing::MEMBER,
+];
+
+const DESCRIPTION: Field = field("description", "description");
+const ENABLED: Field = field("enabled", "admin_state_up").or("true");
+const TAGS: Field = field("tag", "notes.tags");
+
+/// Precedes the file's name in a tag or description, for the kinds whose records have no declaration.
+const FILE_MARK: &str = "photon apply: ";
+
+type References = Vec<(&'static str, Id)>;
+
+pub(super) struct Kind {
+    pub(super) name: &'static str,
+    /// For a nested kind, the kind whose table contains it, and its key there.
+    pub(super) parent: &'static str,
+    pub(super) key: &'static str,
+    /// An entry in a list of its parent. Like any setting, it is removed without `--prune`.
+    pub(super) is_part: bool,
+    /// The key that `NAME = VALUE` sets.
+    pub(super) main_key: &'static str,
+    pub(super) fields: &'static [Field],
+    /// Keys that stand for other resources.
+    pub(super) shorthands: &'static [Field],
+    /// The kinds whose keys the shorthand accepts too.
+    pub(super) includes: &'static [&'static str],
+
+    pub(super) service: Service,
+    /// The end of the calls' names, as in `UpdateNetwork`.
+    pub(super) noun: &'static str,
+    /// The create call, if it is not named after `noun`.
+    pub(super) create: &'static str,
+    /// The field of a request that has the settings.
+    pub(super) spec: &'static str,
+    /// The field of a request that names the resource.
+    pub(super) selector: &'static str,
+    /// The kind in `ListResources`.
+    pub(super) declared_as: &'static str,
+
+    /// What a deletion loses. Empty if the file can create the resource again.
+    pub(super) loses: &'static str,
+    /// It holds something that a new resource may need, such as a port, so it is deleted first.
+    pub(super) is_exclusive: bool,
+    /// Another service may use it, and releases it in the background.
+    pub(super) is_used_elsewhere: bool,
+
+    /// Returns the canonical names that a name inside a parent stands for.
+    pub(super) names: fn(&str, &str) -> Result<Vec<String>>,
+    /// Returns a key's default, if it depends on other keys.
+    pub(super) default: fn(&Resource, &str) -> Option<Value>,
+    /// Returns the references that no field's `target` describes.
+    pub(super) references: fn(&Resource) -> References,
+    /// Turns the API's resources into rows, as [`Listing`] describes them.
+    pub(super) rows: fn(&mut Vec<Value>, &Listing) -> Result<()>,
+    /// Returns `None` if the current value satisfies the new one.
+    pub(super) effect: fn(&Change, &Observed) -> Option<Effect>,
+    pub(super) calls: fn(&Job<'_>) -> Result<Vec<Call>>,
+}
+
+const fn kind(name: &'static str, service: Service, noun: &'static str, selector: &'static str) -> Kind {
+    Kind {
+        name,
+        parent: "",
+        key: name,
+        is_part: false,
+        main_key: "",
+        fields: &[],
+        shorthands: &[],
+        includes: &[],
+        service,
+        noun,
+        create: "",
+        spec: "spec",
+        selector,
+        declared_as: selector,
+        loses: "",
+        is_exclusive: false,
+        is_used_elsewhere: false,
+        names: |_, name| Ok(vec![name.to_owned()]),
+        default: |_, _| None,
+        references: |_| Vec::new(),
+        rows: |_, _| Ok(()),
+        effect: |change, _| Some(change.field.effect),
+        calls: |job| Ok(vec![job.standard_call()?]),
+    }
+}
+
+pub(super) fn find(name: &str) -> Option<&'static Kind> {
+    ALL.into_iter().find(|kind| kind.name == name)
+}
+
+pub(super) fn top_level() -> impl Iterator<Item = &'static Kind> {
+    ALL.into_iter().filter(|kind| kind.parent.is_empty()).chain([&balancing::SITE])
+}
+
+impl Kind {
+    pub(super) fn rank(&self) -> usize {
+        ALL.iter().position(|kind| kind.name == self.name).unwrap_or(ALL.len())
+    }
+
+    pub(super) fn field(&self, key: &str) -> Option<&'static Field> {
+        self.fields.iter().find(|field| field.key == key)
+    }
+
+    /// Returns the keys of the kind's tables, each with the kind that it belongs to. The first of a name counts.
+    pub(super) fn keys(&'static self) -> Vec<(&'static Self, &'static Field)> {
+        let mut keys: Vec<_> = self.shorthands.iter().chain(self.fields).map(|field| (self, field)).collect();
+        for included in self.includes.iter().filter_map(|name| find(name)) {
+            for field in included.fields {
+                let is_derived =
+                    ["load-balancer", "port", "pool"].contains(&field.key) || field.key.starts_with("site-");
+                if !is_derived && keys.iter().all(|(_, known)| known.key != field.key) {
+                    keys.push((included, field));
+                }
+            }
+        }
+        keys.retain(|(_, field)| !field.is_hidden);
+        keys
+    }
+
+    pub(super) fn children(&self) -> Vec<&'static Self> {
+        if !self.includes.is_empty() {
+            return vec![&balancing::MEMBER, &access::SITE_RULE];
+        }
+        ALL.into_iter().filter(|kind| kind.parent == self.name).collect()
+    }
+
+    pub(super) fn create_method(&self) -> String {
+        if self.create.is_empty() { format!("Create{}", self.noun) } else { self.create.to_owned() }
+    }
+
+    pub(super) fn create_request(&self) -> Option<MessageDescriptor> {
+        static REQUESTS: LazyLock<BTreeMap<&str, MessageDescriptor>> = LazyLock::new(|| {
+            let request =
+                |kind: &Kind| Some((kind.name, kind.service.method(&kind.create_method()).ok()?.input()));
+            ALL.into_iter().filter_map(request).collect()
+        });
+        REQUESTS.get(self.name).cloned()
+    }
+}

@@ -1,0 +1,128 @@
+//! Certificates and access rules.
+
+use anyhow::{Context as _, Result};
+use photon_records::declarations::digest;
+use serde_json::{Value, json};
+
+use super::{DESCRIPTION, Kind, kind, listener::is_web};
+use crate::{
+    lb::site::SITE_CERTIFICATE,
+    project_file::{
+        calls::{Call, Job},
+        field::{Content, Field, field},
+        json::Json as _,
+        plan::Action,
+        resource::of_kind,
+        syntax::HOST,
+        wire::Service::FiberLb,
+    },
+};
+
+pub(in crate::project_file) static CERTIFICATE: Kind = Kind {
+    fields: &[
+        field("certificate", "certificate").content(Content::Public).kept().following().bundled(),
+        // FiberLB accepts only the certificate's own key, so the key need not be compared.
+        field("key", "private_key").content(Content::Secret).read("").bundled(),
+        field("ca", "ca").content(Content::Public).read("certificate").kept().following(),
+        field("crl", "crl").content(Content::Public).kept(),
+        field("acme", "acme.dns_names").syntax(&HOST).bundled(),
+        field("acme-challenge", "acme.challenge").bundled(),
+        field("acme-dns-alias", "acme.dns_alias").syntax(&HOST).bundled(),
+        DESCRIPTION,
+    ],
+    default: |certificate, key| {
+        let has_alias = !certificate.values["acme-dns-alias"].text().is_empty();
+        (key == "acme-challenge" && has_alias).then_some(Value::Null)
+    },
+    rows: |rows, listing| {
+        for row in rows {
+            // The API returns a CA bundle like a certificate, so its use and its names must tell them apart.
+            let users = listing.of_kind("listener").iter().chain(listing.of_kind("pool"));
+            let mut served =
+                users.flat_map(|user| [&user["default_certificate_id"], &user["tls"]["tls_certificate_id"]]);
+            let is_ca = row["dns_names"].items().is_empty() && !served.any(|id| *id == row["id"]);
+            if is_ca || row["acme"].is_object() {
+                row["defaults"]["certificate"] = row["certificate"].clone();
+            }
+            if !is_ca || row["acme"].is_object() {
+                row["defaults"]["ca"] = row["certificate"].clone();
+            }
+            if row["description"] == SITE_CERTIFICATE {
+                row["defaults"]["description"] = SITE_CERTIFICATE.into();
+            }
+        }
+        Ok(())
+    },
+    calls: |job| {
+        let mut call = job.standard_call()?;
+        let values = &job.step.resource.values;
+        if job.step.action == Action::Update && values["acme"].is_null() && !values["certificate"].is_null() {
+            call.request["spec"]["acme"] = Value::Null;
+        }
+        Ok(vec![call])
+    },
+    ..kind("certificate", FiberLb, "Certificate", "certificate")
+};
+
+const RULE_FIELDS: &[Field] = &[
+    field("host", "hosts").syntax(&HOST),
+    field("path", "paths"),
+    field("except-path", "except_paths"),
+    field("except-method", "except_methods"),
+    field("allow", "allowed_cidrs"),
+    field("deny", "denied_cidrs"),
+    field("htpasswd", "htpasswd").content(Content::Passwords).read(""),
+    field("user-header", "user_header"),
+    field("forward-auth", "auth_pool").names("pool", "auth_pool_id"),
+    field("auth-path", "auth_path"),
+    field("auth-header", "auth_headers"),
+    field("no-login-from", "no_login_cidrs"),
+];
+
+pub(in crate::project_file) static SITE_RULE: Kind = rule("site-access-rule", "load-balancer");
+pub(in crate::project_file) static LISTENER_RULE: Kind = rule("access-rule", "listener");
+
+const fn rule(name: &'static str, parent: &'static str) -> Kind {
+    Kind {
+        parent,
+        key: "access",
+        fields: RULE_FIELDS,
+        default: |rule, key| {
+            (key == "auth-path" && !rule.values["forward-auth"].text().is_empty()).then(|| "/".into())
+        },
+        rows: |rows, _| {
+            for row in rows {
+                let digests = &row["declared"]["digests"];
+                row["extra"]["htpasswd"] = match row["users"].items() {
+                    [] => "".into(),
+                    _ if digests.entries().is_empty() => Value::Null,
+                    _ => digest(digests.to_string().as_bytes()).into(),
+                };
+            }
+            Ok(())
+        },
+        calls: rule_calls,
+        ..kind(name, FiberLb, "AccessRule", "access_rule")
+    }
+}
+
+fn rule_calls(job: &Job<'_>) -> Result<Vec<Call>> {
+    let mut call = job.unnamed_call()?;
+    let whole_site = job.step.resource.id.kind == SITE_RULE.name;
+    let listener = if whole_site { site_listener(job)? } else { job.selectors()["listener"].take() };
+    let spec = call.request["spec"].take();
+    call.request =
+        json!({ "listener": listener, "name": job.name(), "whole_site": whole_site, "spec": spec });
+    Ok(vec![call])
+}
+
+/// Any listener stands for its site. The one that the rule was read from may be deleted by now.
+fn site_listener(job: &Job<'_>) -> Result<Value> {
+    let listeners = of_kind(&job.plan.file.resources, "listener", "");
+    let declared = listeners
+        .iter()
+        .find(|listener| listener.values["load-balancer"] == job.parent() && is_web(listener));
+    let name = declared.map(|listener| listener.id.name.as_str().into());
+    name.or_else(|| job.row().get("listener_id").cloned())
+        .context("the file has no HTTP or HTTPS listener of this site")
+}
