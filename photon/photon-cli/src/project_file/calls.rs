@@ -162,6 +162,9 @@ impl Job<'_> {
                 notes.insert(field.key.to_owned(), self.value(field.key).to_string());
             }
         }
+        for (_, id) in self.step.resource.references().iter().filter(|(_, id)| id.kind == "access-key") {
+            notes.extend(self.secrets.get(&id.name).map(|key| (id.to_string(), key["id"].text().to_owned())));
+        }
         declaration
     }
 }

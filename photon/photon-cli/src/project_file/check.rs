@@ -18,7 +18,7 @@ use super::{
     json::Json as _,
     objects,
     plan::{Action, Plan, Step},
-    run::resolve_port,
+    run::{excuse_vanished, resolve_port},
     secret_file, syntax,
     wire::{self, Service},
 };
@@ -30,7 +30,8 @@ pub(super) async fn check(plan: &mut Plan<'_>, cloud: &Cloud) -> Result<()> {
     let mut is_needed = Vec::new();
     for step in &plan.steps {
         let job = Job { plan, step, secrets: &secrets };
-        let responses = Box::pin(dry_run.step(&job)).await.map_err(|error| locate(error, plan, step))?;
+        let result = Box::pin(dry_run.step(&job)).await;
+        let responses = excuse_vanished(result, step).map_err(|error| locate(error, plan, step))?;
         is_needed.push(!changes_nothing(step, &responses));
         if step.resource.id.kind == "access-key" && step.action == Action::Create {
             secrets.insert(step.resource.id.name.clone(), super::calls::credentials(&responses));

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use http::HeaderMap;
 use lightningstor_client::{ObjectRef, Pages, S3, text};
+use photon_records::declarations::digest;
 use photon_runtime::output::remark;
 use serde_json::{Value, json};
 
@@ -84,15 +85,22 @@ async fn read_object(s3: &S3, mut row: Value) -> Result<Vec<Value>> {
         }
         result => result?.0,
     };
-    if !is_named && !headers.contains_key(FILE_HEADER) {
+    let suffix = mark_suffix(row["parent"].text(), row["name"].text());
+    let file = text(&headers, FILE_HEADER).and_then(|mark| mark.strip_suffix(&suffix));
+    if !is_named && file.is_none() {
         return Ok(Vec::new());
     }
     let etag = text(&headers, "etag").unwrap_or_default();
     row["id"] = etag.into();
-    row["declared"]["file"] = text(&headers, FILE_HEADER).into();
+    row["declared"]["file"] = file.into();
     row["extra"]["file"] = text(&headers, DIGEST_HEADER).unwrap_or_else(|| etag.trim_matches('"')).into();
     row["extra"]["content-type"] = text(&headers, "content-type").into();
     Ok(vec![row])
+}
+
+/// Binds the mark to one key, since an application's copy of an object keeps its metadata.
+fn mark_suffix(bucket: &str, key: &str) -> String {
+    format!("@{}", digest(format!("{bucket}/{key}")))
 }
 
 /// Returns the headers of the step's request, with its precondition.
@@ -105,7 +113,8 @@ pub(super) fn headers(job: &Job<'_>) -> Result<HeaderMap> {
     if job.step.action != Action::Delete {
         headers.insert("content-type", job.value("content-type").text().parse()?);
         headers.insert(DIGEST_HEADER, job.value("file").text().parse()?);
-        headers.insert(FILE_HEADER, job.plan.file.name.parse()?);
+        let mark = job.plan.file.name.clone() + &mark_suffix(job.parent(), job.name());
+        headers.insert(FILE_HEADER, mark.parse()?);
     }
     Ok(headers)
 }

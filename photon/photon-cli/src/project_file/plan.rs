@@ -221,7 +221,14 @@ impl<'a> Plan<'a> {
         for resource in resources {
             let is_replaced = self.file.resources.contains_key(&resource.id);
             let blocks_another = resource.references().iter().any(|(_, id)| early.contains(id));
-            if is_replaced || blocks_another || resource.kind.is_exclusive {
+            // A subnet stays connected for its floating IPs and routes, unless another router takes it.
+            let is_taken = resource.id.kind == "router-subnet"
+                && self
+                    .file
+                    .resources
+                    .keys()
+                    .any(|id| id.kind == resource.id.kind && id.name == resource.id.name);
+            if is_replaced || blocks_another || is_taken || resource.kind.is_exclusive {
                 early.insert(resource.id.clone());
             }
         }
@@ -326,7 +333,11 @@ fn pair_with_keys(step: &mut Step<'_>, earlier: &mut Steps<'_>) {
     let mut keys = step.resource.references();
     keys.retain(|(_, id)| id.kind == "access-key");
     for (_, id) in &keys {
-        if earlier.get(id).is_some_and(|key| key.action == Action::Create) {
+        let Some(key) = earlier.get(id) else { continue };
+        // A launch can complete after its run was killed, while the next run replaces the key.
+        let held_id = step.current.and_then(|current| current.row["declared"]["notes"].get(id.to_string()));
+        let is_stale = held_id.zip(key.current).is_some_and(|(held_id, key)| *held_id != key.row["id"]);
+        if key.action == Action::Create || is_stale {
             step.replace(format!("its user data needs the new {id}"));
         }
     }

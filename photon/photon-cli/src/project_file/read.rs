@@ -59,14 +59,6 @@ pub(super) async fn run_all(tasks: Vec<Task<'_>>) -> Result<Vec<Vec<Value>>> {
 
 pub(super) async fn read(cloud: &Cloud, depth: Depth<'_>) -> Result<Listing> {
     let mut listing = Listing::default();
-    let services = [PlasmaVmc, PrismNet, FiberLb, FlashDns, LightningStor].into_iter();
-    let tasks = services
-        .filter(|service| cloud.has(*service))
-        .map(|service| declarations(cloud, service).boxed_local());
-    for declaration in run_all(tasks.collect()).await?.concat() {
-        listing.declared.insert(declaration["key"].text().to_owned(), declaration);
-    }
-
     // Ports come first, since a load balancer's port has the load balancer's ID.
     let mut lists: Vec<_> =
         OTHER_KINDS.iter().map(|(kind, service, method)| (*kind, *service, (*method).to_owned())).collect();
@@ -80,7 +72,18 @@ pub(super) async fn read(cloud: &Cloud, depth: Depth<'_>) -> Result<Listing> {
         let project = ["image", "network", "subnet"].contains(kind).then_some("");
         cloud.list(*service, method, json!({ "project": project })).boxed_local()
     });
-    for ((kind, ..), rows) in lists.iter().zip(run_all(tasks.collect()).await?) {
+    let results = run_all(tasks.collect()).await?;
+
+    // In this order, a resource never gets the declaration of an earlier one with its name.
+    let services = [PlasmaVmc, PrismNet, FiberLb, FlashDns, LightningStor].into_iter();
+    let tasks = services
+        .filter(|service| cloud.has(*service))
+        .map(|service| declarations(cloud, service).boxed_local());
+    for declaration in run_all(tasks.collect()).await?.concat() {
+        listing.declared.insert(declaration["key"].text().to_owned(), declaration);
+    }
+
+    for ((kind, ..), rows) in lists.iter().zip(results) {
         add_top_level(&mut listing, cloud, kind, rows);
     }
     if !matches!(depth, Depth::Overview) {
@@ -174,6 +177,12 @@ async fn add_nested(listing: &mut Listing, cloud: &Cloud, depth: Depth<'_>) -> R
                     let owner = row["name"].text().to_ascii_lowercase();
                     row["id"] = format!("{} {owner} {}", parent["id"].text(), row["type"].text()).into();
                     row["name"] = record_name(parent["name"].text(), &owner, row["type"].text()).into();
+                    // A set that was written after the declarations were read may not be the declared one.
+                    if row["version"].number()
+                        > listing.declaration("record_set", row["id"].text())["version"].number()
+                    {
+                        row["declared"] = json!({});
+                    }
                 } else if kind == "access-rule" {
                     row["id"] = format!("{}/{}", parent["id"].text(), row["name"].text()).into();
                 }

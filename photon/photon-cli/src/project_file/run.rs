@@ -16,7 +16,7 @@ use super::{
     content::Data,
     json::Json as _,
     objects,
-    plan::{Action, Plan},
+    plan::{Action, Plan, Step},
     read, secret_file,
     wire::Service,
 };
@@ -52,7 +52,7 @@ pub(super) async fn run(plan: &Plan<'_>, cloud: &Cloud) -> Result<()> {
         let title = format!("{} {}", step.action.verb(), step.resource.id);
         remark(&format!("[{}/{}] {title}", index + 1, plan.steps.len()));
         let result = Box::pin(runner.step(&Job { plan, step, secrets: &secrets })).await;
-        let responses = result.with_context(|| {
+        let responses = excuse_vanished(result, step).with_context(|| {
             format!("could not {title}; the earlier steps are done, and another run continues here")
         })?;
         if step.resource.id.kind == "access-key" && step.action == Action::Create {
@@ -60,6 +60,15 @@ pub(super) async fn run(plan: &Plan<'_>, cloud: &Cloud) -> Result<()> {
         }
     }
     Box::pin(runner.finish()).await
+}
+
+/// A member vanishes with its port, and an instance's earlier deletion may complete at any time.
+pub(super) fn excuse_vanished(result: Result<Vec<Value>>, step: &Step<'_>) -> Result<Vec<Value>> {
+    let may_vanish = step.action == Action::Delete && ["member", "instance"].contains(&step.resource.id.kind);
+    match result {
+        Err(error) if may_vanish && has_code(&error, Code::NotFound) => Ok(Vec::new()),
+        result => result,
+    }
 }
 
 struct Runner<'a> {
@@ -169,16 +178,14 @@ impl Runner<'_> {
             match cloud.send(call.service, &call.method, call.request.clone(), Some(declaration)).await {
                 Err(error)
                     if awaits_release
-                        && has_code(&error, Code::FailedPrecondition)
+                        && (has_code(&error, Code::FailedPrecondition)
+                            || has_code(&error, Code::Aborted))
                         && Instant::now() < deadline =>
                 {
                     // The release may raise the version.
                     sleep(5 * POLL_INTERVAL).await;
                     let version = self.unchanged_version(job, std::slice::from_ref(&call)).await?;
                     call.request["expected_version"] = version.into();
-                }
-                Err(error) if job.row()["state"] == "deleting" && has_code(&error, Code::NotFound) => {
-                    return Ok(Value::Null);
                 }
                 result => break result?,
             }

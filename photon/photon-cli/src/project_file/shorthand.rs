@@ -134,7 +134,12 @@ fn expand_balancer(balancer: &mut Resource, declared: &Resources) -> Result<Vec<
     Identity::for_hosts(stand_in, None, &[], ChallengeArgs::default()).apply(&name, &ports, &mut specs)?;
     for spec in specs {
         let protocol = FiberLb.json("ListenerSpec", &spec)?["protocol"].take();
-        let mut values = json!({ "load-balancer": name, "port": spec.protocol_port, "protocol": protocol, "pool": spec.default_pool });
+        let mut values = json!({
+            "load-balancer": name,
+            "port": spec.protocol_port,
+            "protocol": protocol,
+            "pool": spec.default_pool,
+        });
         if protocol == "https" {
             values["certificate"] = certificate.clone();
         }

@@ -105,7 +105,8 @@ impl State {
                 let resource = translate(kind, &row, listing);
                 let mut file = row["declared"]["file"].text().to_owned();
                 let parent = resource.parent().and_then(|parent| state.resources.get(&parent));
-                if let Some(parent) = parent.filter(|_| kind.is_part && file.is_empty()) {
+                // A part that cannot be marked is a setting of its parent.
+                if let Some(parent) = parent.filter(|_| kind.is_part && row["declared"].is_null()) {
                     file.clone_from(&parent.file);
                 }
                 state.resources.insert(resource.id.clone(), Observed { resource, file, row });

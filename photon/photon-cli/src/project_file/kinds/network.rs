@@ -129,7 +129,6 @@ pub(in crate::project_file) static ROUTER_SUBNET: Kind = Kind {
     parent: "router",
     key: "subnet",
     is_part: true,
-    is_exclusive: true,
     create: "ConnectSubnet",
     references: |connection| vec![("", Id::new("subnet", &connection.id.name))],
     rows: |rows, listing| {

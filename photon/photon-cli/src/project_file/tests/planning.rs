@@ -218,3 +218,13 @@ fn key_without_its_instance_is_replaced() {
 
     assert_eq!(steps, ["delete access-key.app/a", "create access-key.app/a", "create instance.a"]);
 }
+
+#[test]
+fn instance_with_a_deleted_secret_is_replaced() {
+    let mut state = deployed(&file(INSTANCE_WITH_KEY));
+    for observed in state.resources.values_mut() {
+        observed.row = json!({ "id": "new", "declared": { "notes": { "access-key.app/a": "old" } } });
+    }
+
+    assert_eq!(titles(INSTANCE_WITH_KEY, &state, false)[0], "delete instance.a");
+}
