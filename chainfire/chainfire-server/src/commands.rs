@@ -33,6 +33,10 @@ impl Commands for StoreCommands {
         self.0.owns_region()
     }
 
+    fn is_heavy(&self, command: &[u8]) -> bool {
+        is_garbage_collection(command)
+    }
+
     fn makes_room(&self, command: &[u8]) -> bool {
         let decoded = Command::decode(command).ok().and_then(|command| command.request);
         decoded.is_some_and(|request| frees_space(&request))
@@ -41,6 +45,13 @@ impl Commands for StoreCommands {
 
 pub(crate) fn command(caller: Caller, request: Request) -> Command {
     Command { caller: Some(caller), request: Some(request) }
+}
+
+fn is_garbage_collection(command: &[u8]) -> bool {
+    // It has neither a user nor arguments, so longer commands need not be decoded.
+    const BYTES_MAX: usize = 8;
+    command.len() <= BYTES_MAX
+        && matches!(Command::decode(command), Ok(Command { request: Some(Request::Free(_)), .. }))
 }
 
 /// Whether a command is allowed when the disk is full: it is small and is needed to reclaim space.
@@ -65,6 +76,14 @@ mod tests {
     use chainfire_proto::etcdserverpb::{LeaseRevokeRequest, PutRequest};
 
     use super::*;
+
+    #[test]
+    fn garbage_collection_is_recognized() {
+        let encode = |request| command(Caller::default(), request).encode_to_vec();
+
+        assert!(is_garbage_collection(&encode(Request::Free(Default::default()))));
+        assert!(!is_garbage_collection(&encode(Request::Put(PutRequest::default()))));
+    }
 
     #[test]
     fn encoded_commands_are_not_mistaken_for_audits() {

@@ -61,7 +61,7 @@ pub use repair::{
     consent::{RepairsHandler, RepairsService},
     start::open_or_rebuild,
 };
-pub use replica::{Commands, Replica};
+pub use replica::{Commands, Replica, pause_after_heavy_command};
 pub use space::{Disk, DiskUsage, FreeSpace, Mib, SpaceError};
 
 #[expect(deprecated, reason = "re-exports released names")]

@@ -3,7 +3,12 @@
 //! Neither crate depends on the other; only this module connects them. Commands and responses pass through as
 //! opaque bytes. The exception is audit entries, which the node handles itself for every service.
 
-use std::{error::Error, io, sync::Arc, time::UNIX_EPOCH};
+use std::{
+    error::Error,
+    io,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use bytes::Bytes;
 use flaredb_engine::{EngineError, Entry, format, revision_skip};
@@ -53,6 +58,13 @@ pub trait Commands: std::fmt::Debug + Send + Sync + 'static {
 
     /// Whether the region's contents appear to have been written by this state machine.
     fn owns_state(&self) -> bool;
+}
+
+/// Paces a series of [heavy](Commands::is_heavy) commands, of which the last took `elapsed`. A follower applies
+/// no faster than the leader, so without pauses it would never catch up.
+pub async fn pause_after_heavy_command(elapsed: Duration) {
+    const PAUSE_MAX: Duration = Duration::from_millis(25);
+    tokio::time::sleep(elapsed.min(PAUSE_MAX)).await;
 }
 
 /// An engine region driven by the Raft host. On a full disk its operations block until space is available.

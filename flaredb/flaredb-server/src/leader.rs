@@ -11,7 +11,7 @@ use flaredb_proto::v1::{
     CollectTombstones, CompactHistory, NamespaceMode, flare_request::Command, flare_response::Outcome,
 };
 use photon_runtime::aligned_interval;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::{
     config::StorageConfig,
@@ -32,9 +32,6 @@ const EXPIRED_IDS_MIN: u64 = 1_000;
 const TRIM_SLACK_BYTES: u64 = 64 << 10;
 /// Exceeds a member's largest batch. The leader frees a greater excess, such as after a resize.
 const TRIM_BYTES_MAX: u64 = 4 << 20;
-
-/// The longest pause between two commands of one compaction.
-const COMPACTION_PAUSE_MAX: Duration = Duration::from_millis(25);
 
 /// Periodically compacts history and collects tombstones while this node leads `region`. Runs until the
 /// future is dropped.
@@ -135,8 +132,7 @@ async fn compact(
             // The compaction is complete, or was rejected because the namespace has been deleted.
             _ => return Ok(()),
         }
-        // A follower applies no faster than the leader, so without pauses it would never catch up.
-        sleep(started.elapsed().min(COMPACTION_PAUSE_MAX)).await;
+        flaredb_node::pause_after_heavy_command(started.elapsed()).await;
     }
 }
 

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use flaredb_engine::{EventLimits, NamespaceId, NamespaceInfo, ReadError, Span};
 use flaredb_proto::v1::{CompactHistory, flare_request::Command, flare_response::Outcome};
+use rocksdb::perf::{self, PerfContext, PerfMetric, PerfStatsLevel};
 
 use crate::store::{Store, commit, put};
 
@@ -66,6 +67,30 @@ fn large_revisions_compact_incrementally_with_correct_reads() {
     assert_eq!(steps, (2 * KEY_COUNT + 1).div_ceil(4_096));
     assert!(!info(&store).is_compacting());
     assert!(snapshot_bytes(&store) < initial_bytes + 200, "compacted rows remain");
+}
+
+#[test]
+fn backlog_of_compactions_reads_each_row_once() {
+    const STEPS: u64 = 6;
+    let keys: Vec<String> = (0..4_096).map(|number| format!("key{number:05}")).collect();
+    let writes: Vec<_> = keys.iter().map(|key| (key.as_str(), Some("value"))).collect();
+    let backlog: Vec<_> = (0..STEPS).map(|_| compact(STEPS, 0)).collect();
+    let bytes_read = |batch_size| {
+        let mut store = Store::strong().in_newest_format();
+        store.apply_all((0..STEPS).map(|_| commit(&[], &writes, "")).collect());
+        perf::set_perf_stats(PerfStatsLevel::EnableCount);
+        let mut context = PerfContext::default();
+        context.reset();
+        for batch in backlog.chunks(batch_size) {
+            store.apply_all(batch.to_vec());
+        }
+        context.metric(PerfMetric::IterReadBytes)
+    };
+
+    let one_by_one = bytes_read(1);
+    let together = bytes_read(backlog.len());
+
+    assert!(together < one_by_one * 3 / 2, "{together} bytes in one batch, {one_by_one} one by one");
 }
 
 #[test]

@@ -85,6 +85,7 @@ impl Subject for Flaredb {
         let storage: fn(Member) -> String = match disks {
             DiskKind::Small => |_| SMALL_DISK_CONFIG.to_owned(),
             DiskKind::Large => |_| LARGE_DISK_CONFIG.to_owned(),
+            DiskKind::Huge => |_| String::new(),
         };
         let plan = Plan::new(dirs, "flaredb", storage)?;
         let credentials = plan.credentials()?;

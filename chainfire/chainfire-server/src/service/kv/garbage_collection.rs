@@ -4,8 +4,9 @@
 use std::{sync::Arc, time::Duration};
 
 use chainfire_store::internal::{Caller, Free, command::Request as Proposal};
-use flaredb_node::reads;
+use flaredb_node::{pause_after_heavy_command, reads};
 use photon_runtime::aligned_interval;
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::compactor;
@@ -36,7 +37,9 @@ async fn collect_garbage(api: &Api) {
 
 async fn free_all(api: &Api) -> Result<(), Status> {
     while api.is_leader() && reads::lookup_now(|| api.store.has_to_free()).map_err(status::unreadable)? {
+        let started = Instant::now();
         api.propose(Caller::default(), Proposal::Free(Free {})).await?;
+        pause_after_heavy_command(started.elapsed()).await;
     }
     Ok(())
 }

@@ -23,6 +23,8 @@ pub(in crate::faults) enum DiskKind {
     Small,
     /// A directory on the host's disk.
     Large,
+    /// The same, for so much data that the default settings truncate the log.
+    Huge,
 }
 
 /// A node's disk. A tmpfs is unmounted on drop.

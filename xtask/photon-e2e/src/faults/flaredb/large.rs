@@ -27,6 +27,8 @@ use crate::{
     },
 };
 
+/// So many records exceed the default length of the log, so that a new node requires a snapshot.
+const HUGE_RECORDS_MIN: u64 = 2_000_000;
 const READ_DELAY: Duration = Duration::from_millis(10);
 const SLOW_PERIOD: Duration = Duration::from_secs(30);
 /// Fewer delayed reads mean that the fault had no effect.
@@ -45,7 +47,8 @@ pub(in crate::faults) async fn run(
         tracing::info!("{line}");
         print(&line);
     };
-    let mut cluster = Cluster::start(dir, DiskKind::Large).await?;
+    let disks = if records < HUGE_RECORDS_MIN { DiskKind::Large } else { DiskKind::Huge };
+    let mut cluster = Cluster::start(dir, disks).await?;
     Flaredb::initialize(&cluster).await?;
     let started = Instant::now();
     objects::write(&cluster.client(&cluster.members(), TIMEOUT)?, STRONG, 0..records).await?;
