@@ -80,7 +80,7 @@ fn verify(candidate: Resource, plain: &Resources) -> Option<(Resource, Vec<Resou
             if field.key == "position" { value(actual) == 1 } else { value(actual) == value(expanded) }
         })
     };
-    parts.iter().chain([&whole]).all(is_same).then_some((candidate, parts))
+    (is_same(&whole) && parts.iter().all(is_same)).then_some((candidate, parts))
 }
 
 fn network(network: &Resource, plain: &Resources) -> Resource {

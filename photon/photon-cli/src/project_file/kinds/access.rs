@@ -4,7 +4,10 @@ use anyhow::{Context as _, Result};
 use photon_records::declarations::digest;
 use serde_json::{Value, json};
 
-use super::{DESCRIPTION, Kind, kind, listener::is_web};
+use super::{
+    DESCRIPTION, Kind, kind,
+    listener::{enable_after_rule, is_web},
+};
 use crate::{
     lb::site::SITE_CERTIFICATE,
     project_file::{
@@ -113,7 +116,7 @@ fn rule_calls(job: &Job<'_>) -> Result<Vec<Call>> {
     let spec = call.request["spec"].take();
     call.request =
         json!({ "listener": listener, "name": job.name(), "whole_site": whole_site, "spec": spec });
-    Ok(vec![call])
+    Ok([call].into_iter().chain(enable_after_rule(job)).collect())
 }
 
 /// Any listener stands for its site. The one that the rule was read from may be deleted by now.

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::{
     DESCRIPTION, ENABLED, FILE_MARK, Kind, TAGS,
+    access::LISTENER_RULE,
     balancing::{BALANCER, TLS_CIPHERS, TLS_VERSIONS, marked},
     kind,
 };
@@ -14,7 +15,7 @@ use crate::{
         calls::{Call, Job},
         field::{Field, Shape, extra, field},
         json::Json as _,
-        plan::Action,
+        plan::{Action, Plan},
         resource::{Id, Resource},
         syntax::{self, HOST, MILLISECONDS, SECONDS, SIZE, Syntax},
         wire::Service::FiberLb,
@@ -79,10 +80,39 @@ pub(in crate::project_file) static LISTENER: Kind = Kind {
         if job.sets("trusted-proxy") && job.value("replace-forwarded-headers") == true {
             call.request["spec"]["replace_forwarded_headers"] = true.into();
         }
+        let may_start = job.step.action == Action::Create || job.sets("enabled");
+        if may_start && last_new_rule(job.plan, job.name()).is_some() {
+            call.request["spec"][ENABLED.path] = false.into();
+        }
         Ok(vec![call])
     },
     ..kind("listener", FiberLb, "Listener", "listener")
 };
+
+/// A listener stays disabled until this access rule exists, so that it serves nothing unprotected.
+fn last_new_rule<'a>(plan: &'a Plan<'_>, listener: &str) -> Option<&'a Id> {
+    let creations = plan.steps.iter().filter(|step| step.action == Action::Create);
+    let mut ids = creations.map(|step| &step.resource.id);
+    ids.rfind(|id| id.kind == LISTENER_RULE.name && id.parent == listener)
+}
+
+/// Returns the call that enables a listener which has waited for the access rule of this step.
+pub(super) fn enable_after_rule(job: &Job<'_>) -> Option<Call> {
+    let plan = job.plan;
+    if job.step.action != Action::Create || *last_new_rule(plan, job.parent())? != job.step.resource.id {
+        return None;
+    }
+    let id = job.step.resource.parent()?;
+    let desired = plan.file.resources.get(&id)?.values[ENABLED.key].as_bool();
+    let is_new = plan.steps.iter().any(|step| step.action == Action::Create && step.resource.id == id);
+    let is_waiting = match plan.state.resources.get(&id).filter(|_| !is_new) {
+        Some(current) if current.resource.values[ENABLED.key] == true => false,
+        Some(current) => desired.unwrap_or(current.file == plan.file.name),
+        None => desired.unwrap_or(true),
+    };
+    let request = json!({ "listener": id.name, "spec": { ENABLED.path: true } });
+    is_waiting.then(|| job.call("UpdateListener", request))
+}
 
 /// Whether a listener reads HTTP requests.
 pub(in crate::project_file) fn is_web(listener: &Resource) -> bool {

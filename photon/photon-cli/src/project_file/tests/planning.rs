@@ -228,3 +228,39 @@ fn instance_with_a_deleted_secret_is_replaced() {
 
     assert_eq!(titles(INSTANCE_WITH_KEY, &state, false)[0], "delete instance.a");
 }
+
+/// Returns the methods that a plan calls, each with the `admin_state_up` that it sets.
+fn methods(file: &ProjectFile, state: &State) -> Vec<String> {
+    let plan = Plan::new(file, state, false).unwrap();
+    let mut methods = Vec::new();
+    for step in &plan.steps {
+        let job = Job { plan: &plan, step, secrets: &Secrets::new() };
+        for call in (step.resource.kind.calls)(&job).unwrap() {
+            methods.push(match call.request["spec"]["admin_state_up"].as_bool() {
+                Some(is_enabled) => format!("{} {is_enabled}", call.method),
+                None => call.method,
+            });
+        }
+    }
+    methods
+}
+
+#[test]
+fn listener_is_enabled_after_its_access_rules() {
+    let listener = "[load-balancer.l]\n[listener.a]\nload-balancer = 'l'\nport = 80\n";
+    let protected = file(&format!("{listener}access.x.allow = '10.0.0.0/8'\naccess.y.deny = '10.1.0.0/16'"));
+    let without_listener = deployed(&file("[load-balancer.l]"));
+    let interrupted = deployed(&file(&format!("{listener}enabled = false")));
+    let serving = deployed(&file(listener));
+    let rule = "CreateAccessRule";
+
+    assert_eq!(
+        methods(&protected, &without_listener),
+        ["CreateListener false", rule, rule, "UpdateListener true"]
+    );
+    assert_eq!(
+        methods(&protected, &interrupted),
+        ["UpdateListener false", rule, rule, "UpdateListener true"]
+    );
+    assert_eq!(methods(&protected, &serving), [rule, rule]);
+}
