@@ -10,17 +10,21 @@ use super::{
 
 /// Returns each key that a step sets, with its old and new value.
 fn changes(step: &Step<'_>) -> Vec<(&'static str, Value, Value)> {
-    let shown = |field: &Field, old: &Value, new: &Value| match field.content_type() {
+    let format_value = |field: &Field, old: &Value, new: &Value| match field.content_type() {
         Some(_) if new == "" => (field.key, Value::Null, "(none)".into()),
         Some(_) => (field.key, Value::Null, "(new content)".into()),
         None => (field.key, old.clone(), new.clone()),
     };
     if step.current.is_some() {
-        return step.changes.iter().map(|change| shown(change.field, &change.old, &change.new)).collect();
+        return step
+            .changes
+            .iter()
+            .map(|change| format_value(change.field, &change.old, &change.new))
+            .collect();
     }
     let fields = step.resource.kind.fields.iter();
     fields
-        .filter_map(|field| Some(shown(field, &Value::Null, step.resource.values.get(field.key)?)))
+        .filter_map(|field| Some(format_value(field, &Value::Null, step.resource.values.get(field.key)?)))
         .collect()
 }
 

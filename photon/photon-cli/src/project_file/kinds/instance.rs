@@ -170,7 +170,7 @@ fn complete(row: &mut Value, listing: &Listing) {
         minimum => row["defaults"]["memory"] = minimum.map(|mib| syntax::size(mib << 20)).into(),
     }
     if row["state"] == "deleting" {
-        row["unusable"] = "its deletion has begun".into();
+        row["unusable"] = "it is being deleted".into();
     }
 }
 
