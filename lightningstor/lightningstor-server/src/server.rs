@@ -137,22 +137,7 @@ impl Service for LightningStor {
         photon_projects::attach_guarded(guard, backends::open, store.clone(), &context);
         start_disk_health(&joining, &blocks, &context);
         join_cluster(joining, &context);
-        let gate = context.feature_gate(PROJECT_ISOLATION);
-        let objects = Objects {
-            budgets: Arc::new(Budgets::new(store.clone(), Defaults::from(&config), gate)),
-            store: store.clone(),
-            catalog: Catalog::new(store.clone(), sealing),
-            quota_usage: QuotaUsage::new(store.clone(), commits.clone()),
-            data: DataStore::new(
-                blocks.clone(),
-                commits.clone(),
-                Hashing::start()?,
-                InlineLimit::new(store.clone()),
-            ),
-            commits,
-            applications_gate: context.feature_gate(APPLICATIONS),
-        };
-        Arc::clone(&objects.budgets).start_activation(&context);
+        let objects = start_objects(&config, &store, &blocks, commits, sealing, &context)?;
         start_replication(objects.clone(), is_acting.clone(), &context);
         let webhooks = start_webhooks(&config, &objects, &projects, is_acting.clone(), &context);
         let expiry = access_keys::expire(objects.clone(), is_acting.clone(), context.tasks.shutdown());
@@ -196,6 +181,30 @@ impl Service for LightningStor {
         let s3 = s3_server(s3, &config.s3, &context);
         Ok(Started::new(grpc).open(port, s3).tokens(Arc::new(projects)))
     }
+}
+
+/// Assembles the operations on objects, and starts their background work.
+fn start_objects(
+    config: &Config,
+    store: &ServiceStore,
+    blocks: &Blocks,
+    commits: Commits,
+    sealing: SealingKeys,
+    context: &Context,
+) -> Result<Objects, StartError> {
+    let gate = context.feature_gate(PROJECT_ISOLATION);
+    let inline_limit = InlineLimit::new(store.clone());
+    let objects = Objects {
+        budgets: Arc::new(Budgets::new(store.clone(), Defaults::from(config), gate)),
+        store: store.clone(),
+        catalog: Catalog::new(store.clone(), sealing),
+        quota_usage: QuotaUsage::new(store.clone(), commits.clone()),
+        data: DataStore::new(blocks.clone(), commits.clone(), Hashing::start()?, inline_limit),
+        commits,
+        applications_gate: context.feature_gate(APPLICATIONS),
+    };
+    Arc::clone(&objects.budgets).start_activation(context);
+    Ok(objects)
 }
 
 /// Binds the S3 port. Also returns the endpoint URL for clients.
