@@ -16,7 +16,7 @@ use crate::{
         NAMESPACE,
         access::{AccessRuleRecord, LoginRecord},
         keys::{self, Kind},
-        records::ListenerRecord,
+        records::{CertificateRecord, ListenerRecord},
     },
 };
 
@@ -69,8 +69,14 @@ impl Api {
 
     async fn add_resources(&self, listing: &mut Listing, project: &str) -> Result<(), StoreError> {
         let store = self.editor.store();
-        for kind in [BALANCER, POOL, CERTIFICATE] {
+        for kind in [BALANCER, POOL] {
             listing.scan(store, &kind, project).await?;
+        }
+        let mut certificates = store.stream_under(&keys::all(Kind::Certificate, Some(project)));
+        while let Some(certificate) = certificates.try_next().await? {
+            let sealed_key = certificate.decode::<CertificateRecord>()?.sealed_key;
+            let digests = &mut listing.add(&CERTIFICATE, &certificate)?.digests;
+            digests.insert("sealed_key".to_owned(), digest(sealed_key));
         }
         let mut listeners = store.stream_under(&keys::all(Kind::Listener, Some(project)));
         while let Some(listener) = listeners.try_next().await? {

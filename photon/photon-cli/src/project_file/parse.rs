@@ -22,7 +22,7 @@ const NAME_BYTES_MAX: usize = 100;
 pub(super) fn read(path: &Path, variables: &[(String, String)]) -> Result<ProjectFile> {
     let text = text_file::decode(&content::read(path, FILE_BYTES_MAX)?);
     let text = text.ok_or_else(|| Misuse(format!("{} is not UTF-8 or UTF-16 text", path.display())))?;
-    Ok(parse(path, &text.replace("\r\n", "\n"), variables)?)
+    Ok(parse(path, &text.replace("\r\n", "\n").replace('\r', "\n"), variables)?)
 }
 
 pub(super) fn parse(path: &Path, text: &str, variables: &[(String, String)]) -> Result<ProjectFile, Misuse> {
@@ -36,7 +36,9 @@ pub(super) fn parse(path: &Path, text: &str, variables: &[(String, String)]) -> 
         Ok(document) => parser.document(document.as_table(), variables),
         // The error's own display would quote the line, which may hold a secret.
         Err(error) => {
-            let message = format!("this is not TOML: {}", error.message().replace('\n', "; "));
+            let mut message = format!("this is not TOML: {}", error.message().replace('\n', "; "));
+            let found = error.span().and_then(|span| text.get(span.start..)?.chars().next());
+            message.extend(found.and_then(lookalike_hint));
             parser.mistakes.push((parser.line(error.span()), message));
         }
     }
@@ -270,6 +272,16 @@ impl Parser {
             _ => bail!("expected a path, {{ env = \"VARIABLE\" }} or {{ text = \"...\" }}"),
         }
     }
+}
+
+/// Names a character that word processors and web pages put in place of a space or a quote.
+fn lookalike_hint(found: char) -> Option<String> {
+    let plain = match found {
+        '‘' | '’' | '‚' | '“' | '”' | '„' => "a straight quote",
+        _ if found.is_whitespace() && !found.is_ascii() => "an ordinary space",
+        _ => return None,
+    };
+    Some(format!("; replace U+{:04X} with {plain}", u32::from(found)))
 }
 
 fn named(kind: &'static Kind, parent: &str, name: &str, line: usize) -> Result<Vec<Resource>> {

@@ -16,6 +16,7 @@ use crate::{
         json::Json as _,
         plan::Action,
         resource::of_kind,
+        state::Listing,
         syntax::HOST,
         wire::Service::FiberLb,
     },
@@ -39,11 +40,7 @@ pub(in crate::project_file) static CERTIFICATE: Kind = Kind {
     },
     rows: |rows, listing| {
         for row in rows {
-            // The API returns a CA bundle like a certificate, so its use and its names must tell them apart.
-            let users = listing.of_kind("listener").iter().chain(listing.of_kind("pool"));
-            let mut served =
-                users.flat_map(|user| [&user["default_certificate_id"], &user["tls"]["tls_certificate_id"]]);
-            let is_ca = row["dns_names"].items().is_empty() && !served.any(|id| *id == row["id"]);
+            let is_ca = lacks_key(row, listing);
             if is_ca || row["acme"].is_object() {
                 row["defaults"]["certificate"] = row["certificate"].clone();
             }
@@ -66,6 +63,20 @@ pub(in crate::project_file) static CERTIFICATE: Kind = Kind {
     },
     ..kind("certificate", FiberLb, "Certificate", "certificate")
 };
+
+/// The API returns a CA bundle like a certificate. A viewer gets no digests, so use and names must tell them apart.
+fn lacks_key(certificate: &Value, listing: &Listing) -> bool {
+    if let Some(key_digest) = certificate["declared"]["digests"].get("sealed_key") {
+        return *key_digest == digest(b"");
+    }
+    let is_used_as = |paths: [&str; 2]| {
+        let mut users = listing.of_kind("listener").iter().chain(listing.of_kind("pool"));
+        users.any(|user| paths.iter().any(|path| *user.at(path) == certificate["id"]))
+    };
+    let is_served = is_used_as(["default_certificate_id", "tls.tls_certificate_id"]);
+    let is_trusted = is_used_as(["tls.client_ca_id", "tls.tls_ca_id"]);
+    !is_served && (is_trusted || certificate["dns_names"].items().is_empty())
+}
 
 const RULE_FIELDS: &[Field] = &[
     field("host", "hosts").syntax(&HOST),

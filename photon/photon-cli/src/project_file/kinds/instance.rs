@@ -279,6 +279,14 @@ fn update(job: &Job<'_>) -> Result<Vec<Call>> {
     let mut update = job.standard_call()?;
     let disk_bytes = update.request["disk_bytes"].take();
     let interfaces = update.request["interfaces"].take();
+    // PlasmaVMC refuses to change both in one request.
+    if job.sets("firmware") && (job.sets("cpus") || job.sets("memory")) {
+        let mut resize = job.selectors();
+        for name in ["cpus", "memory_mib"] {
+            resize[name] = update.request[name].take();
+        }
+        calls.push(job.call("UpdateInstance", resize));
+    }
     calls.push(update);
     if !disk_bytes.is_null() {
         let volume = &job.row()["volumes"][0]["volume_id"];

@@ -31,6 +31,8 @@ fn mistakes_give_the_line_and_the_nearest_name() {
         ("[volume.a]\nsize = '1,5G'", 3, "expected a size"),
         ("[volume.a]\ndescription = '${env.HOME}'", 3, "only user data"),
         ("[volume.a]\nsize = 1G", 3, "not TOML"),
+        ("[volume.a]\nsize =\u{a0}'1G'", 3, "replace U+00A0 with an ordinary space"),
+        ("[volume.a]\nsize = “1G”", 3, "replace U+201C with a straight quote"),
     ] {
         let message = mistake(tables);
         assert!(

@@ -114,6 +114,7 @@ def compute(interfaces: list[str]) -> list[str]:
             name,
             image="blank",
             memory=random.choice(["64M", "96M"]),
+            firmware=maybe("uefi"),
             network=random.choice(interfaces),
             key="ada",
             group=maybe("web"),
@@ -128,6 +129,7 @@ def compute(interfaces: list[str]) -> list[str]:
 
 def balancers(members: list[str]) -> None:
     table("certificate", "web", certificate="web.crt", key="certificate/web.key", description=description())
+    table("certificate", "authority", ca="web.crt")
     for name in names("site"):
         host = f"{name}.shop.example"
         passwords = content(f"site-access-rule/{host}/staff.htpasswd", Path("staff.htpasswd").read_text())
