@@ -23,9 +23,10 @@ use crate::backup::stores::{LAYOUTS, Stores};
 const BACKUP_HOLDS: [&str; 2] =
     [lightningstor_records::layout::BACKUP_HOLDS, plasmavmc_records::layout::BACKUP_HOLDS];
 /// The kept paths that a journal without its own list lacks.
-const NOT_IN_EARLIER_JOURNALS: [&str; 6] = [
+const NOT_IN_EARLIER_JOURNALS: [&str; 7] = [
     fiberlb_records::layout::STATS,
     photon_projects::layout::DATABASE_BUDGETS,
+    photon_projects::layout::DATABASE_DECLARATIONS,
     plasmavmc_records::layout::BACKUP_TARGETS,
     plasmavmc_records::layout::CATALOG,
     plasmavmc_records::layout::DELETIONS,

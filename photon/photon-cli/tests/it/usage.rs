@@ -265,6 +265,11 @@ fn help_shows_examples() {
           storage  Manage object storage: buckets, objects, access keys and disks
           db       Manage key-value namespaces in FlareDB, and their records
 
+        Project file commands:
+          diff    Show what applying a project file would change, restart and destroy
+          apply   Validate a project file, and change the project to match it
+          export  Print the project as a project file, without secrets
+
         Access commands:
           project  Manage projects, each with its own buckets, load balancers, networks and instances
           user     Manage users and their passwords
