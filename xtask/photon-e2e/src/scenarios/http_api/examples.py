@@ -15,7 +15,7 @@ import re
 import ssl
 import sys
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Sequence
 
 PORTS = {
     "photon": 7206,
@@ -53,6 +53,7 @@ class Outcome(NamedTuple):
     status: int
     code: str = ""
     message: str = ""
+    details: Sequence[dict] = ()
 
 
 class Call(NamedTuple):
