@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io::{ErrorKind, Write as _},
+    io::{self, ErrorKind, Read as _, Write as _},
     path::{Path, PathBuf},
     process::Command,
 };
@@ -52,11 +52,19 @@ impl Disk {
         }
     }
 
-    /// Uses up the free space, except for `free_bytes`.
+    /// Uses up the free space, except for `free_bytes`. The disk is never fuller than that, because a running node
+    /// would release its ballast.
     pub fn fill_except(&self, free_bytes: u64) {
-        self.fill();
-        let filler = File::options().write(true).open(self.filler()).unwrap();
-        filler.set_len(filler.metadata().unwrap().len() - free_bytes).unwrap();
+        let mut filler = File::options().create(true).append(true).open(self.filler()).unwrap();
+        let excess_bytes = self.free_bytes() - free_bytes;
+        io::copy(&mut io::repeat(7).take(excess_bytes), &mut filler).unwrap();
+    }
+
+    fn free_bytes(&self) -> u64 {
+        let output = Command::new("stat").args(["-f", "-c", "%a %S"]).arg(self.path()).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        let (blocks, block_bytes) = text.trim().split_once(' ').unwrap();
+        blocks.parse::<u64>().unwrap() * block_bytes.parse::<u64>().unwrap()
     }
 
     /// Frees the space that [`Disk::fill`] used.
