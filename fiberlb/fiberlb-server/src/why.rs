@@ -139,7 +139,7 @@ impl<'a> Inquiry<'a> {
             obstacle.map_or(Ok(()), Err)?;
             self.confirm_listener(site, url)?;
             let response = probe.send(is_checked).await;
-            self.confirm_listener(site, url).map(|()| response)
+            self.confirm_listener(site, url).map(|()| route.interpret(site, probe.status, response))
         };
         let (response, ()) = join(exchange, self.inspect(site.project, &mut backends)).await;
         let mut response = response.unwrap_or_else(|step| step);

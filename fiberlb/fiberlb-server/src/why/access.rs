@@ -10,11 +10,11 @@ use uuid::Uuid;
 use super::{
     Url,
     site::{Site, name_or_id},
-    step::{Layer, Outcome, Step},
+    step::{Layer, Outcome, Step, list},
 };
 use crate::{
     cidr::Cidr,
-    handling::{ANONYMOUS, Handling, LocalResponse, PolicyDecision},
+    handling::{ANONYMOUS, Handling, LocalResponse, Login, PolicyDecision},
     metadata::{
         access::AccessRuleRecord,
         handling::{ActionRecord, HandlingRecord, PolicyRecord, RewriteRecord},
@@ -30,6 +30,8 @@ pub(super) enum Route {
     Forward {
         pools: Vec<Uuid>,
         needs_login: bool,
+        /// The pools of the logins' auth servers.
+        auth_pools: Vec<Uuid>,
     },
     Redirect(String),
     /// A Prometheus listener responds itself.
@@ -43,6 +45,28 @@ impl Route {
 
     fn needs_login(&self) -> bool {
         matches!(self, Self::Forward { needs_login: true, .. })
+    }
+
+    fn auth_pools(&self) -> &[Uuid] {
+        if let Self::Forward { auth_pools, .. } = self { auth_pools } else { &[] }
+    }
+
+    /// Interprets the probe's response if auth servers saw the request first. The probe has no credentials, so a
+    /// refusal shows only that they work.
+    pub(super) fn interpret(&self, site: &Site<'_>, status: Option<u16>, mut response: Step) -> Step {
+        match status.filter(|_| !self.auth_pools().is_empty()) {
+            Some(300..500) => Layer::Response.unknown(format!("it needs a login: {}", response.message)),
+            Some(500..) => {
+                let name = |id: &Uuid| {
+                    let record = site.plan.source.pools.get(id).and_then(|pool| pool.record.as_ref());
+                    site.pool_name(record.map_or("", |record| &record.name), *id)
+                };
+                let pools = list(self.auth_pools().iter().map(name));
+                response.message += &format!(" without a login; check the auth servers in pool {pools}");
+                response
+            }
+            _ => response,
+        }
     }
 
     /// `is_node`: the caller has named no client.
@@ -96,7 +120,13 @@ pub(super) fn route(site: &Site<'_>, listener: &Listener, url: &Url, client: IpA
     let logins = handling.access_rules.as_ref().map(|rules| rules.check(&request, client, rewrite));
     match logins.transpose() {
         Ok(logins) => {
-            Ok(Route::Forward { pools, needs_login: logins.is_some_and(|logins| !logins.is_empty()) })
+            let logins = logins.unwrap_or_default();
+            let auth_pool = |login: &Login| match login {
+                Login::Basic(_) => None,
+                Login::Forward(auth) => Some(auth.pool),
+            };
+            let auth_pools = logins.iter().filter_map(auth_pool).collect();
+            Ok(Route::Forward { pools, needs_login: !logins.is_empty(), auth_pools })
         }
         Err(response) => {
             Err(refusing_rule(site, &request, client, rewrite).unwrap_or_else(|| refusal(&response)))
@@ -115,7 +145,7 @@ pub(super) fn probe_obstacle(
     let authentication = site.record.certificates.as_ref().map(|served| served.tls.authentication);
     let reason = if authentication == Some(Authentication::Mandatory) {
         "it needs a client certificate".to_owned()
-    } else if client_route.needs_login() {
+    } else if client_route.needs_login() && client_route.auth_pools().is_empty() {
         "it needs a login".to_owned()
     } else if route(site, listener, url, source).as_ref() != Ok(client_route) {
         format!("the access rules do not admit the node's address {source}")

@@ -37,6 +37,8 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Probe<'a> {
     /// The address from which the listener sees the probe.
     pub(super) source: IpAddr,
+    /// The status of the response, once there is one.
+    pub(super) status: Option<u16>,
     target: Target,
     listener: &'a Listener,
     url: &'a Url,
@@ -67,7 +69,7 @@ impl<'a> Probe<'a> {
             proxy,
             tls: None,
         };
-        Ok(Self { source, target, listener, url, tls: None })
+        Ok(Self { source, status: None, target, listener, url, tls: None })
     }
 
     /// Returns the certificate that the listener selects for the URL.
@@ -129,6 +131,7 @@ impl<'a> Probe<'a> {
             Some(stream) => fetch_status(stream, &self.target, &request).await?,
             None => fetch_status(connect(&self.target).await?, &self.target, &request).await?,
         };
+        self.status = Some(status);
         let reason = StatusCode::from_u16(status).ok().and_then(|code| code.canonical_reason());
         let message = format!("{status} {} from {}", reason.unwrap_or("status"), self.target.address);
         let is_error = status >= StatusCode::BAD_REQUEST.as_u16();

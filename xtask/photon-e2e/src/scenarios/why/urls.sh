@@ -16,7 +16,8 @@ mount --bind hosts /etc/hosts
 mkdir -p site/cgi-bin
 echo 'secret body' | tee site/index.html site/cart > site/admin
 printf '#!/bin/sh\nprintf "Status: 302 Found\\r\\nLocation: http://198.51.100.7/\\r\\n\\r\\n"\n' > site/cgi-bin/away
-chmod +x site/cgi-bin/away
+printf '#!/bin/sh\nprintf "Status: 401 Unauthorized\\r\\n\\r\\n"\n' > site/cgi-bin/login
+chmod +x site/cgi-bin/away site/cgi-bin/login
 at far busybox httpd -p 8080 -h site
 serve far 7
 witness far 80
@@ -48,6 +49,8 @@ as shop lb policy create shop-443 --if 'path starts with /api' --to-pool dead
 as shop lb access create shop office --path /admin --allow 192.168.1.20
 echo "ada:$(openssl passwd -6 teapot)" > users
 as shop lb access create shop staff --path /staff --htpasswd users --no-login-from 192.168.1.10
+as shop lb access create shop members --path /members --forward-auth shop --auth-path /cgi-bin/login
+as shop lb access create shop partners --path /partners --forward-auth dead --auth-path /
 as shop lb create plain --listen 8001 --member 198.51.100.7:8080
 as shop lb create greeter --listen 8002/tcp --member 198.51.100.7:7
 as shop lb create relay --listen 8003/tcp --member 198.51.100.7:8080
@@ -82,12 +85,15 @@ broken:response shop.example/loop
 broken:access_rule http://shop.example/admin
 unknown:response shop.example/admin --from 192.168.1.20
 unknown:response shop.example/staff --from 192.168.1.20
+unknown:response shop.example/members
 served 192.168.1.10:8001
 served shop.example:8001/cart
 served shop.example:8002
 served tcp://shop.example:8003
 broken:response http://shop.example:8003/absent
 END
+AS=shop verdict broken:response shop.example/partners
+prints 'check the auth servers in pool dead' cat why.json
 refused 'at most 2,048 bytes' photon why "shop.example/$(printf %2048s x)"
 
 # The fixes of a site, typed by its member.
