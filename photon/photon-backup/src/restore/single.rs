@@ -19,6 +19,9 @@ use crate::{
     outcome::report,
 };
 
+const LATER_CHANGES_HINT: &str =
+    "To get those objects as they were in the backup, restore the bucket under a new name with --as.";
+
 /// The options that select one resource.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("resource").conflicts_with_all(["rebuild", "address", "workers", "with_revoked"])))]
@@ -82,8 +85,16 @@ pub(super) async fn run(
         yes: restore.yes,
         may_skip: may_skip && !restore.allow_incomplete,
     };
+    let restored = options.new_name.as_deref().unwrap_or(name);
+    let mut success = format!("Restored {restored}.");
+    let mut hints = Vec::new();
     let gaps = if options.bucket.is_some() {
-        Box::pin(objects::restore_one(&source, &cloud, &selection)).await?
+        let differences = Box::pin(objects::restore_one(&source, &cloud, &selection)).await?;
+        if differences.has_later_changes {
+            success = format!("Restored {restored}, but kept the later changes listed above.");
+            hints.push(LATER_CHANGES_HINT.to_owned());
+        }
+        differences.gaps
     } else if options.zone.is_some() {
         Box::pin(zones::restore_one(&source, &cloud, &selection)).await?
     } else if options.namespace.is_some() {
@@ -97,8 +108,7 @@ pub(super) async fn run(
         ensure!(gaps.is_empty() || restore.allow_incomplete, "the restore would be incomplete");
         return Ok(report(DRY_RUN_RESULT)?);
     }
-    let success = format!("Restored {}.", options.new_name.as_deref().unwrap_or(name));
-    gaps::conclude(&gaps, restore.allow_incomplete, &success, &[])
+    gaps::conclude(&gaps, restore.allow_incomplete, &success, &hints)
 }
 
 /// Returns the project's ID. Its name may belong to another project by now.

@@ -37,12 +37,20 @@ struct Totals {
     superseded: Failures,
 }
 
-/// Restores the selected bucket, and returns the objects that could not be restored.
+/// The objects that differ from the backup after the restore.
+pub(in crate::restore) struct Differences {
+    /// Those that could not be restored.
+    pub(in crate::restore) gaps: Vec<Gap>,
+    /// Whether an object was changed or deleted after the backup, and stays so.
+    pub(in crate::restore) has_later_changes: bool,
+}
+
+/// Restores the selected bucket.
 pub(in crate::restore) async fn restore_one(
     source: &Source<'_>,
     cloud: &Cloud<'_>,
     selection: &Selection,
-) -> Result<Vec<Gap>> {
+) -> Result<Differences> {
     let store = source.records.open(PREFIX).await?;
     let is_selected = |bucket: &Bucket| {
         bucket.name == selection.name && selection.project.as_ref().is_none_or(|id| *id == bucket.project)
@@ -74,7 +82,7 @@ pub(in crate::restore) async fn restore_one(
         false => format!("The backup has {count}. Bucket {name} is created with its saved settings."),
     });
     if selection.dry_run {
-        return Ok(gaps);
+        return Ok(Differences { gaps, has_later_changes: false });
     }
     gaps.iter().for_each(|gap| remark(&format!("Warning: {gap}")));
     replication::hint(&replication::pause_bucket(cloud.stores, name).await?).inspect(|hint| remark(hint));
@@ -88,10 +96,7 @@ pub(in crate::restore) async fn restore_one(
     remark(&format!("added {}, and repaired {repaired}", versions(added)));
     let superseded = superseded.into_gaps(&bucket);
     superseded.iter().for_each(|gap| remark(&gap.to_string()));
-    if !superseded.is_empty() {
-        remark("To get these as they were in the backup, restore the bucket under a new name with --as.");
-    }
-    Ok(failures.into_gaps(&bucket))
+    Ok(Differences { gaps: failures.into_gaps(&bucket), has_later_changes: !superseded.is_empty() })
 }
 
 impl Restorer<'_> {

@@ -120,7 +120,7 @@ def check_bucket_restores() -> None:
     photon("storage quota set work-2 --objects 1")
     photon(f"{RESTORE} --bucket work --as work-2", "quota exceeded")
     photon("storage quota remove work-2")
-    photon(f"{RESTORE} --bucket work --as work-2")
+    assert "Restored work-2, but kept the later changes" in photon(f"{RESTORE} --bucket work --as work-2")
     has("small", bodies["small"], "work-2")
     has("bulk/1", bodies["bulk/1"], "work-2")
     photon("storage doctor")
