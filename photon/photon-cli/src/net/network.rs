@@ -297,8 +297,8 @@ pub(super) async fn create(args: Create, session: &Session) -> Result<()> {
         ));
     }
     if is_lan {
-        let next = session.command(&["group", "allow", "default", "all"]);
-        remark(&format!("security groups apply to its guests; to let the LAN reach them: {next}"));
+        let next = session.command(&["group", "allow", "default", "tcp:22", "--from", "CIDR"]);
+        remark(&format!("security groups apply to its guests; to open a port to the LAN: {next}"));
     }
     show(network, session).await
 }

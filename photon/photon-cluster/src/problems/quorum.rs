@@ -78,7 +78,10 @@ pub(super) fn check(rows: &[ProcessRow], roster: &[RosterNode]) -> Vec<Problem> 
     let is_degraded = quorum.ready < quorum.voters;
     let fix = match quorum.failure_tolerance() {
         None => "start the other voters; if they are lost for good: photon node recover",
-        Some(_) if is_degraded => "start the missing voter, or replace it: photon node remove NAME",
+        Some(_) if is_degraded => {
+            "start the missing voter, or replace it: join a node with `photon token create --join --voter`, and then \
+             run: photon node remove NAME"
+        }
         Some(0) if problems.is_empty() => "add voters: photon token create --join --voter",
         Some(0) => "wait until all voters have their votes",
         Some(_) => return problems,
