@@ -31,12 +31,13 @@ fn build(release: bool) -> Result<PathBuf> {
 
 /// Builds the servers and `photon-e2e` with the given features, and returns their directory.
 ///
-/// The servers are built first and separately, so that they reuse the package build or the test build.
+/// The servers are built first and separately, so that they reuse the package build or the test build. `photon`
+/// includes them, as it does in a package.
 pub(crate) fn build_harness(features: &[&str], release: bool) -> Result<PathBuf> {
     let features: Vec<_> = features.iter().map(|feature| format!("photon-e2e/{feature}")).collect();
     let options = ["--bin=photon-e2e", "--features", &features.join(",")];
     if release {
-        build(true)?;
+        cargo_build(&[], &["--release"])?;
         cargo_build(&["photon-e2e"], &[&["--release"][..], &options].concat())?;
     } else {
         build_for_tests()?;

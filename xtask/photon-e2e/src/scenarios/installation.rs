@@ -49,10 +49,10 @@ pub(super) async fn unpacked_tarball_is_a_whole_cloud(run: Run) -> Result<()> {
     Isolated::start(move || check_installation(install_dir)).outcome().await
 }
 
-/// Runs `cargo xtask package` and returns the package with the given file extension.
+/// Runs `cargo xtask package` with this program's profile, and returns the package with the given file extension.
 pub(super) fn make_package(extension: &str) -> Result<PathBuf> {
     let xtask = env::var_os("XTASK").context("XTASK is not set; run `cargo xtask e2e`")?;
-    output(Command::new(xtask).args(["package", "--debug"]))?;
+    output(Command::new(xtask).arg("package").args(cfg!(debug_assertions).then_some("--debug")))?;
     let entries = fs::read_dir(binary("photon")?.with_file_name("package"))?;
     let files = entries.filter_map(|file| Some(file.ok()?.path()));
     // Packages of earlier versions may remain in the directory.
