@@ -123,8 +123,10 @@ async fn check_dangling_cname_note(cloud: &Cloud, log: &Path) -> Result<()> {
 /// until its import takes long enough to show that.
 pub(super) async fn zone_import_outlasts_cli_timeout(run: Run) -> Result<()> {
     const HOST_COUNTS: [usize; 6] = [30_000, 60_000, 120_000, 240_000, 480_000, 960_000];
+    /// A debug build on a busy host can take most of a second for one batch.
+    const TIMEOUT_S: u64 = if cfg!(debug_assertions) { 3 } else { 1 };
     /// Twice the timeout, because the measured time includes the CLI's startup.
-    const DURATION_MIN: Duration = Duration::from_secs(2);
+    const DURATION_MIN: Duration = Duration::from_secs(2 * TIMEOUT_S);
     let layout = Layout { backend: Backend::Embedded, ..Layout::default() };
     let cloud = Cloud::start(&run.dir.join("ours"), layout).await?;
     let file = run.dir.join("large.zone").display().to_string();
@@ -132,12 +134,14 @@ pub(super) async fn zone_import_outlasts_cli_timeout(run: Run) -> Result<()> {
         let zone = format!("hosts-{hosts}.test");
         std::fs::write(&file, zone_file(hosts)?)?;
         let started = Instant::now();
-        cloud.photon(&["--timeout-s", "1", "dns", "zone", "import", &zone, &file])?;
+        cloud.photon(&["--timeout-s", &TIMEOUT_S.to_string(), "dns", "zone", "import", &zone, &file])?;
         let elapsed = started.elapsed();
         let last = dig(cloud.dns_port(), &format!("host-{}.{zone}", hosts - 1), "A")?;
         ensure!(last.len() == 1, "the last host is served as {last:?}");
         if elapsed > DURATION_MIN {
-            print_note(&format!("importing {hosts} hosts took {elapsed:.1?}, with a timeout of 1 s"));
+            print_note(&format!(
+                "importing {hosts} hosts took {elapsed:.1?}, with a timeout of {TIMEOUT_S} s"
+            ));
             return Ok(());
         }
     }
