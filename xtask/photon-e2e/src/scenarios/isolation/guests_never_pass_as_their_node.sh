@@ -33,7 +33,7 @@ mount -t tmpfs 192.168.1.20:/export pool
 eventually is_closed 192.168.1.20 2049
 is_open 192.168.1.20 53
 is_open 198.51.100.7 80
-refused 'storage server' as shop lb create nas --listen 8002/tcp --member 192.168.1.20:2049
+refused '192.168.1.20 is closed to projects' as shop lb create nas --listen 8002/tcp --member 192.168.1.20:2049
 
 # This is the policy of an upgraded cloud.
 photon net access open --storage-only

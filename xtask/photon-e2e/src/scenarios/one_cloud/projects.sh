@@ -48,7 +48,8 @@ refused 'no subnet' as b lb create bad --listen 8009 --member "10.1.0.10:80@$for
 refused 'no subnet' as b lb create bad --listen 80 --subnet "$foreign_subnet"
 refused 10.2.0.10 as b lb create bad --listen 8009 --member 10.2.0.10:80@shop
 refused 10.1.0.10 as b lb create bad --listen 80 --subnet shop --address 10.1.0.10
-refused operator as b lb create bad --listen 8009 --dns-name www.example.org
+photon dns zone create example.org
+refused 'not in a zone of the project' as b lb create bad --listen 8009 --dns-name www.example.org
 refused 'no port' as b net connect "$foreign_port" 80 < /dev/null
 refused 'not changed' as b net defaults --networks false
 [[ $(state) == "$before" ]]
