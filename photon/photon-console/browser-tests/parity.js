@@ -13,6 +13,7 @@ const NO_TRACE = { leavesNoTrace: true };
 const EXEMPT = {
   "backup of ": "not a command",
   "net why": "not a form",
+  "node check": "not a form",
   "vm ssh": "not a form",
   "vm exec": "needs a guest agent; in shop.js",
   "backup target add": "two clouds cannot share a location; in fixes.js",
@@ -174,7 +175,7 @@ compare("instances", async (user, twins) => {
     "NIC model": "e1000",
     "Boot from": "cdrom",
     "Start order": 2,
-    "Shutdown timeout": 90,
+    "Shutdown timeout (s)": 90,
   });
   await twins.act("Edit", { Tags: "", Description: "" });
   await twins.act("Resize", { "Memory (MiB)": 96 });
@@ -203,12 +204,19 @@ compare("instances", async (user, twins) => {
   await twins.act("Grow", { "Size (GiB)": 2 }, "data");
   await twins.act("Attach", { Instance: "plain" }, "data");
   await twins.act("Detach", {}, "data");
+  await twins.act("Protect against deletion", {}, "data");
+  await twins.act("Allow deletion", {}, "data");
   await twins.act("Delete", {}, "data");
+  await user.go("Instances", "plain");
+  twins.setUp("photon vm node cordon n2");
+  await twins.act("Clone", { Name: "second", "Do not start": true });
+  twins.setUp("photon vm node uncordon n2");
   await user.go("Instances", "plain", "Backups");
   await twins.act("Set schedule", { "Interval (hours)": 12, "Backups to keep": 3 });
   await eventually(() => twins.setUp("photon vm backup list | grep plain"));
   await twins.act("Set schedule", { "Interval (hours)": "" });
   await user.go("Instances");
+  await twins.act("Delete", {}, "second");
   await twins.act("Delete", {}, "copy");
   await twins.act("Delete", {}, "www");
   await user.follow("SSH keys");
