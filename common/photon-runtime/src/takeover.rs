@@ -32,6 +32,7 @@ use std::{
 use tokio::{
     net::TcpListener,
     sync::{mpsc, oneshot},
+    time::Instant,
 };
 use tokio_util::{
     sync::CancellationToken,
@@ -65,6 +66,8 @@ type Sockets<S> = BTreeMap<String, Vec<S>>;
 #[derive(Debug)]
 struct Shared {
     dir: PathBuf,
+    /// The time just before this process contacted the old one.
+    started: Instant,
     /// The channel to the old process, until the handover task takes it.
     predecessor: Mutex<Option<Channel>>,
     /// Sockets from the old process that the service has not claimed yet.
@@ -102,6 +105,7 @@ impl Takeover {
     /// Requests the sockets of the running process, if there is one. Takeover is disabled if `dir` is `None`.
     pub(crate) async fn begin(dir: Option<&Path>) -> Self {
         let Some(dir) = dir else { return Self::default() };
+        let started = Instant::now();
         let predecessor = stages::request_sockets(dir).await;
         let predecessor_notified = CancellationToken::new();
         let control_acquired = CancellationToken::new();
@@ -114,6 +118,7 @@ impl Takeover {
         let (channel, inherited) = predecessor.unzip();
         Self(Some(Arc::new(Shared {
             dir: dir.to_owned(),
+            started,
             predecessor: Mutex::new(channel),
             inherited: Mutex::new(inherited.unwrap_or_default()),
             retained: Mutex::new(Some(Sockets::new())),

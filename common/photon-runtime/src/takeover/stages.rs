@@ -22,6 +22,9 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(15);
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a new process may take to become ready. After that it fails, and the old process keeps running.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the old process waits for the new one to become ready. After that it closes the channel and keeps
+/// running. This is twice the new process's own limit, which therefore usually ends first.
+const SUCCESSOR_TIMEOUT: Duration = READY_TIMEOUT.saturating_mul(2);
 /// How long the old process may take to release control.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a failed accept, which usually means that too many files are open.
@@ -118,6 +121,14 @@ impl Shared {
                 *lock(&self.predecessor_note) = note;
                 tracing::info!("this process has taken over");
             }
+            // By now, a closed channel may mean that the old process gave up waiting and still has control.
+            Ok(Ok(None) | Err(_)) if self.started.elapsed() >= SUCCESSOR_TIMEOUT => {
+                let seconds = SUCCESSOR_TIMEOUT.as_secs();
+                return Err(format!(
+                    "it took over {seconds} s to start, and the old process no longer waits"
+                )
+                .into());
+            }
             // Take control anyway: the old process has stopped serving, and no other process can continue.
             _ => tracing::warn!("the old process did not confirm its exit"),
         }
@@ -174,8 +185,7 @@ impl Shared {
             tracing::warn!("the handover to the new process is incomplete");
         }
         timeout(TRANSFER_TIMEOUT, self.send_sockets(channel)).await??;
-        // Wait twice as long, so that the new process times out first.
-        match timeout(READY_TIMEOUT * 2, channel.receive()).await?? {
+        match timeout(SUCCESSOR_TIMEOUT, channel.receive()).await?? {
             Some((Message::Serving, _)) => Ok(()),
             Some((other, _)) => Err(unexpected(&other)),
             None => Err(io::Error::other("it exited before it was ready")),

@@ -3,7 +3,7 @@
 use std::{net::Ipv4Addr, time::Duration};
 
 use tempfile::TempDir;
-use tokio::{net::TcpStream, task::yield_now};
+use tokio::{net::TcpStream, task::yield_now, time};
 
 use super::{
     channel::{Message, VERSION},
@@ -75,6 +75,30 @@ async fn successor_crash_before_ready_has_no_effect() {
         drop(begin_successor(dir.path()).await);
     }
     assert!(!old.takeover.is_superseded() && !old.shutdown.is_requested());
+}
+
+#[tokio::test]
+async fn successor_fails_if_the_old_process_stopped_waiting() {
+    let dir = TempDir::new().unwrap();
+    let old = run(Takeover::begin(Some(dir.path())).await);
+    let late = begin_successor(dir.path()).await;
+    time::pause();
+    time::sleep(Duration::from_secs(121)).await;
+    time::resume();
+
+    tokio::select! {
+        result = late.clone().run(Shutdown::default()) => {
+            let error = result.unwrap_err().to_string();
+            assert!(error.contains("the old process no longer waits"), "{error}");
+        }
+        () = late.succeed() => panic!("both processes serve clients"),
+    }
+    assert!(late.is_in_progress());
+    assert!(!old.takeover.is_superseded() && !old.shutdown.is_requested());
+
+    let next = run(begin_successor(dir.path()).await);
+    next.takeover.succeed().await;
+    old.shutdown.requested().await;
 }
 
 #[tokio::test]
