@@ -4,11 +4,14 @@
 //! expired. This module therefore performs the TLS handshake itself and passes the established connection to
 //! tonic.
 
-use std::{error::Error as StdError, sync::Arc, time::Duration};
+use std::{error::Error as StdError, io, sync::Arc, time::Duration};
 
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use rustls::{ClientConfig, pki_types::ServerName};
-use tokio::io::{AsyncRead, AsyncWrite, BufReader};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, BufReader},
+    time::timeout,
+};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{self, Channel, Error, Uri};
 use tower::{Service, ServiceExt as _, service_fn};
@@ -21,6 +24,9 @@ use crate::{
 };
 
 const HTTP2: &[u8] = b"h2";
+/// The time that the TLS handshake adds to a connect timeout. The kernel of a frozen server still accepts
+/// connections, and neither keepalive nor a call's timeout applies until the handshake is complete.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 
 type BoxError = Box<dyn StdError + Send + Sync>;
 type TlsIo = TokioIo<Box<dyn Stream>>;
@@ -116,7 +122,7 @@ impl Endpoint {
         &self.uri
     }
 
-    /// Sets the timeout for establishing a TCP connection.
+    /// Sets the timeout for establishing a TCP connection. The TLS handshake may take another 15 seconds.
     #[must_use]
     pub fn connect_timeout(self, timeout: Duration) -> Self {
         Self { connect_timeout: Some(timeout), ..self }
@@ -186,6 +192,49 @@ impl Endpoint {
         let handshake = handshake.clone();
         let server = self.uri.clone();
         let has_small_calls = self.has_small_calls;
-        service_fn(move |_plain: Uri| handshake.clone().connect(tcp.clone(), server.clone(), has_small_calls))
+        let time_limit = self.connect_timeout.map(|limit| limit.saturating_add(HANDSHAKE_TIMEOUT));
+        service_fn(move |_plain: Uri| {
+            let connection = handshake.clone().connect(tcp.clone(), server.clone(), has_small_calls);
+            async move {
+                match time_limit {
+                    Some(limit) => timeout(limit, connection).await.map_err(io::Error::from)?,
+                    None => connection.await,
+                }
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::iter::successors;
+
+    use rustls::{RootCertStore, crypto::ring};
+    use tokio::{io::AsyncReadExt as _, net::TcpListener, task::JoinSet, time};
+
+    use super::*;
+    use crate::diagnosis::diagnose;
+
+    #[tokio::test]
+    async fn connecting_to_a_frozen_server_times_out() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("https://{}", listener.local_addr().unwrap());
+        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let builder = builder.with_safe_default_protocol_versions().unwrap();
+        let config = builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        let handshake = Handshake { config: Arc::new(config), domain: None };
+        let endpoint =
+            Endpoint::new(&address, Some(&handshake)).unwrap().connect_timeout(Duration::from_secs(60));
+        let mut client = JoinSet::new();
+        client.spawn(async move { endpoint.connect().await });
+        let (mut stream, _) = listener.accept().await.unwrap();
+        // The client has started its handshake.
+        stream.read_u8().await.unwrap();
+        time::pause();
+
+        let results = timeout(Duration::from_secs(80), client.join_all()).await.unwrap();
+        let error = results[0].as_ref().unwrap_err();
+        let causes = successors(Some(error as &dyn StdError), |&cause| cause.source());
+        assert_eq!(diagnose(causes).unwrap(), "it does not answer (connecting timed out)");
     }
 }
