@@ -6,6 +6,7 @@
 mod backup;
 mod clone;
 mod console;
+mod defaults;
 pub(crate) mod details;
 mod exec;
 mod group;
@@ -130,10 +131,10 @@ enum VmCommand {
     #[command(after_help = LAUNCH_EXAMPLES)]
     Launch(Box<launch::Launch>),
     /// Create an instance from an OVA or a Proxmox backup, with all its disks.
-    #[command(after_help = import::EXAMPLES)]
+    #[command(after_help = import::EXAMPLES, mut_args = defaults::of_import)]
     Import(Box<import::Import>),
     /// Create an instance as a copy of another, with all its disks.
-    #[command(after_help = clone::EXAMPLES)]
+    #[command(after_help = clone::EXAMPLES, mut_args = defaults::of_clone)]
     Clone(Box<clone::CloneArgs>),
     /// List instances.
     List {
@@ -165,6 +166,7 @@ enum VmCommand {
     /// Change an instance's vCPUs or memory, or grow its disk.
     Resize(instance::Resize),
     /// Change the name, description, tags, hardware, CDs, disk I/O limits, start order or protection of an instance.
+    #[command(mut_args = defaults::of_update)]
     Update(instance::Update),
     /// Delete an instance, its snapshots, and the disks and ports created for it. Asks for confirmation on a
     /// terminal.

@@ -39,6 +39,7 @@ enum BackupCommand {
     },
     /// Create a new instance from a backup. It keeps its disk serial numbers, and its volume names and
     /// addresses if they are free.
+    #[command(mut_args = super::defaults::of_restore)]
     Restore {
         /// Backup ID.
         backup: String,

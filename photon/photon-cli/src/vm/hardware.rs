@@ -25,7 +25,7 @@ pub(super) struct Devices {
     /// Limit on MiB read and written per second for all disks together, or `unlimited`.
     #[arg(long, value_name = "NUMBER", value_parser = parse::io_limit)]
     pub(super) disk_mibps: Option<u32>,
-    /// Firmware type. Default: bios. A change resets the UEFI variables.
+    /// Firmware type. A change resets the UEFI variables. Default: bios.
     #[arg(long, value_enum, ignore_case = true)]
     firmware: Option<Firmware>,
     /// First boot device. Default: disk.
