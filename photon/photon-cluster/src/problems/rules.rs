@@ -241,7 +241,11 @@ fn process_problem(row: &ProcessRow, is_error: bool, kind: &str, message: &str, 
 }
 
 fn logs_fix(row: &ProcessRow) -> String {
-    format!("start its node if that is down; there: photon logs {}", row.service())
+    let place = match row.health {
+        Health::NoAnswer => "start its node if that is down; there",
+        _ => "on its node",
+    };
+    format!("{place}: photon logs {}", row.service())
 }
 
 fn check_feature_levels(rows: &[ProcessRow], findings: &mut Findings) {

@@ -200,6 +200,21 @@ fn notice_about_a_whole_service_is_listed_once() {
 }
 
 #[test]
+fn only_a_silent_process_may_need_its_node_started() {
+    let fix_for = |row: ProcessRow| {
+        let mut cloud = Cloud::healthy();
+        cloud.processes.push(row);
+        cloud.evaluate().into_problems().remove(0).fix
+    };
+    let notes = [("uplinks".to_owned(), "degraded: no route".to_owned())].into();
+    let degraded = ProcessRow { notes, ..process("prismnet", "a") };
+    let silent = ProcessRow { health: Health::NoAnswer, ..process("prismnet", "a") };
+
+    assert_eq!(fix_for(degraded), "on its node: photon logs prismnet");
+    assert_eq!(fix_for(silent), "start its node if that is down; there: photon logs prismnet");
+}
+
+#[test]
 fn missing_disk_is_one_problem() {
     let mut cloud = Cloud::healthy();
     let mut row = process("lightningstor", "a");
