@@ -190,9 +190,9 @@ test("every quota can be set", async () => {
   const user = await User.admin();
   await user.go("Projects", "Quotas");
   await user.selectProject("limited");
-  await user.page.locator("table").nth(3).waitFor();
+  await user.page.locator("table").nth(4).waitFor();
   for (const title of await user.page.locator("td:first-child").allInnerTexts()) {
-    const label = /memory|backup/.test(title) ? "Limit (MiB)" : /space|storage/.test(title) ? "Limit (GiB)" : "Limit";
+    const label = /memory|backup/.test(title) ? "Limit (MiB)" : / space|storage/.test(title) ? "Limit (GiB)" : "Limit";
     await user.act("Set limit", { [label]: 777 }, new RegExp(`^${title}\\d`));
     await user.row(new RegExp(`^${title}\\d.* of 777`)).waitFor();
   }
