@@ -55,6 +55,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    84 recovery::backup_is_restored_in_place_and_on_a_new_host "root ip curl dig python3 qemu-system-x86_64 busybox qemu-img qemu-io syslinux mcopy",
     Full Flaredb    20 recovery::backup_of_the_third_release_is_restored "root ip curl dig nsupdate jq xz python3 qemu-system-x86_64 qemu-img",
     Full Flaredb    30 recovery::backup_of_release_0_3_is_restored "root ip cc curl delv jq xz python3 restic qemu-system-x86_64 qemu-img",
+    Full Flaredb    90 recovery::recording_of_this_build_opens_and_is_restored "root ip cc curl dig delv dnssec-keygen jq openssl xz python3 restic qemu-system-x86_64 qemu-img",
     Full Flaredb    33 recovery::survivor_of_three_voters_becomes_a_working_cloud "root ip python3",
     Full Flaredb    45 recovery::stopped_replicas_become_a_working_cloud "root ip python3 qemu-system-x86_64 qemu-img",
     Full Flaredb    63 redundancy::real_votes_decide_tolerance_maintenance_and_failover "root ip jq nft",

@@ -9,6 +9,8 @@ import sys
 STATUS = {"state", "reason", "state_since_unix_ms", "realized_generation", "status"}
 # The queues of notification channels and S3 webhooks.
 STATUS |= {"pending", "pending_events", "oldest_event_unix_ms", "error"}
+# A namespace's history expires.
+STATUS |= {"history_bytes", "oldest_revision"}
 # A restore that brings back disks rewrites the records of their instances and volumes.
 COUNTERS = {"version", "generation", "updated_unix_ms"}
 
@@ -27,6 +29,8 @@ for file in released.glob("*.json"):
             role.setdefault("project_id", role["project"])
         for name in then.keys() - STATUS:
             may_rise = has_restored_disks and file.name.startswith("vm") and name in COUNTERS
+            # A restored namespace continues at a later revision.
+            may_rise |= has_restored_disks and file.name == "db.json" and name == "revision"
             # The upgrade stores the owner in the record of an instance's port.
             may_rise |= file.name == "net-port.json" and name == "version" and bool(now["owner"])
             is_intact = now[name] >= then[name] if may_rise else now[name] == then[name]

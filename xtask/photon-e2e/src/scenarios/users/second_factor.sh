@@ -2,14 +2,8 @@
 # A user sets up an authenticator, and an operator requires and resets it.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/common.sh"
+. "$(dirname "$0")/totp.sh"
 
-# code_of SECRET STEPS_AHEAD: RFC 6238, independently of the server's implementation.
-code_of() {
-    local key digest
-    key=$(base32 -d <<< "$1" | basenc --base16)
-    digest=$(printf '%016X' $((EPOCHSECONDS / 30 + $2)) | basenc -d --base16 | openssl mac -digest SHA1 -macopt "hexkey:$key" HMAC)
-    printf '%06d\n' $(((0x${digest:$((0x${digest: -1} * 2)):8} & 0x7fffffff) % 1000000))
-}
 secret() { grep -oP 'secret=\K\w+' setup.log; }
 # set_up COMMAND...: answers with the password, and then with the first code of the secret that it prints.
 set_up() {

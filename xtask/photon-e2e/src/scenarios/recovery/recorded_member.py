@@ -1,4 +1,4 @@
-"""Serves 127.0.0.1:8000 for the cloud of release 0.3.0. Prints the S3 events and notifications that are authentic."""
+"""Serves 127.0.0.1:8000 for a recorded cloud. Prints the S3 events and notifications that are authentic."""
 
 import hashlib
 import hmac

@@ -1,7 +1,7 @@
 #!/bin/bash
-# Restores the backup that release 0.3.0 wrote on an empty host, and adds a backup to its repository.
+# Restores the backup that a release wrote on an empty host, and adds a backup to its repository.
 # shellcheck source=/dev/null
-. "$(dirname "$0")/release_0_3.sh"
+. "$(dirname "$0")/recorded.sh"
 
 unpack backups
 export PHOTON_CONFIG=$PWD/cloud.toml

@@ -1,12 +1,13 @@
 # shellcheck shell=bash
-# Checks everything that released/56115841/README.md lists, against a cloud in /srv/photon.
+# Checks a cloud in /srv/photon against a recording. RELEASE is its directory, absolute or in `released`.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/common.sh"
 . "$(dirname "$0")/../scripts/clocks.sh"
 . "$(dirname "$0")/../isolation/system_project.sh"
+. "$(dirname "$0")/recorded_0_4.sh"
 
 scripts=$(dirname "$0")
-released=$scripts/../../../released/56115841
+released=$(cd "$scripts/../../../released" && realpath "${RELEASE:?}")
 
 # Sessions, tokens, certificates and audit entries expire, so all programs run an hour after the recording.
 own_clock recording
@@ -21,7 +22,7 @@ unpack() {
 }
 
 start_cloud() {
-    spawn member python3 "$scripts/release_0_3_member.py" "$released/webhook.secret"
+    spawn member python3 "$scripts/recorded_member.py" "$released/webhook.secret"
     start cloud "$PHOTON" up --data /srv/photon
 }
 
@@ -141,4 +142,5 @@ check_cloud() {
     check_schedule
     check_instance
     check_deliveries
+    if [[ $RELEASE != 56115841 ]]; then check_records_of_0_4; fi
 }

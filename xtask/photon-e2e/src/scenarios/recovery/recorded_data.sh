@@ -1,7 +1,7 @@
 #!/bin/bash
-# Opens the data directory that release 0.3.0 wrote.
+# Opens the data directory that a release wrote.
 # shellcheck source=/dev/null
-. "$(dirname "$0")/release_0_3.sh"
+. "$(dirname "$0")/recorded.sh"
 
 # Prints the recorded audit entries that the cloud lacks, and fails if there are any.
 has_audit_entries() {
