@@ -29,8 +29,9 @@ const SERVICES: [(&str, &str); 6] = [
     ("prismnet", include_str!("../../../../docs/openapi/prismnet.json")),
     ("plasmavmc", include_str!("../../../../docs/openapi/plasmavmc.json")),
 ];
+const ABSENT_BLOCK: &str = r#"{"data_id":"AZtvLnwafUCaO16PHC1KYA==","bytes":5}"#;
 /// The service, method, request body, expected status, and an expected part of the response.
-const CALLS: [(&str, &str, &str, &str, &str); 13] = [
+const CALLS: [(&str, &str, &str, &str, &str); 14] = [
     ("flashdns", "Zones/CreateZone", r#"{"name":"example.org"}"#, "200", r#""name":"example.org.""#),
     ("flashdns", "Zones/GetZone", r#"{"name":"example.net"}"#, "404", r#"{"code":"not_found","message""#),
     ("flashdns", "Zones/ExportZone", r#"{"name":"example.org"}"#, "200", r#"{"result":{"text":""#),
@@ -42,6 +43,7 @@ const CALLS: [(&str, &str, &str, &str, &str); 13] = [
     ("lightningstor", "Disks/ListDisks", "{}", "200", r#""disks":["#),
     ("lightningstor", "Placement/GetStorageStatus", "{}", "200", r#""active_scheme":"copies""#),
     ("lightningstor", "Placement/SetScheme", r#"{"scheme":"9+9"}"#, "400", "invalid_argument"),
+    ("lightningstor", "Recovery/ReadData", ABSENT_BLOCK, "500", r#""code":"data_loss""#),
     ("fiberlb", "LoadBalancers/ListLoadBalancers", "{}", "200", r#""load_balancers":[]"#),
     ("plasmavmc", "Instances/ListInstances", "{}", "200", r#""instances":[]"#),
 ];
@@ -52,6 +54,12 @@ const OPTIONS: &str = "--phases fuzzing --max-examples 10 \
                        --exclude-operation-id-regex _(AwaitVersion|Watch|AddMember)$ \
                        --exclude-checks positive_data_acceptance,negative_data_rejection \
                        --continue-on-failure --no-color --generation-database none";
+/// A node cannot tell a lost block from one that never existed, so `data_loss` is the documented answer to both.
+const CONFIG: &str = r#"
+[[operations]]
+include-operation-id = "Recovery_ReadData"
+checks.not_a_server_error.expected-statuses = ["2xx", "4xx", "500"]
+"#;
 /// The time limit for a schemathesis run.
 const FUZZ_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -90,16 +98,40 @@ async fn check_apis(run: Run, schemathesis: PathBuf) -> Result<()> {
         "photon does not list the network that curl created"
     );
 
+    fs::write(run.dir.join("schemathesis.toml"), CONFIG)?;
     let schemathesis = Schemathesis { program: schemathesis, dir: run.dir, seed: run.seed };
     let [database, others @ ..] = SERVICES.map(|(service, _)| service);
     schemathesis.fuzz(&cloud, &others).await?;
+    create_shared_records(&cloud).await?;
     schemathesis.fuzz(&cloud, &[database]).await
+}
+
+/// While FlareDB loads the first shared records, it answers an unknown token with 503 instead of 401.
+async fn create_shared_records(cloud: &Cloud) -> Result<()> {
+    let token = cloud.photon(&["token", "create", "member", "--role", "viewer"])?;
+    let authorization = format!("Authorization: Bearer {}", token.trim());
+    let path = "/photon.flaredb.v1.ProjectBudgets/GetProjectBudget";
+    wait_for("FlareDB to accept a stored token", Duration::from_secs(60), async || {
+        curl_as(&authorization, cloud, "flaredb", path, Some("{}")).ok().filter(|(code, _)| code == "200")
+    })
+    .await
+    .map(drop)
 }
 
 /// Calls a service as the operator, and returns the status code and the body.
 fn curl(cloud: &Cloud, service: &str, path: &str, request: Option<&str>) -> Result<(String, String)> {
+    curl_as(&authorization(cloud)?, cloud, service, path, request)
+}
+
+fn curl_as(
+    authorization: &str,
+    cloud: &Cloud,
+    service: &str,
+    path: &str,
+    request: Option<&str>,
+) -> Result<(String, String)> {
     let mut curl = Command::new("curl");
-    curl.args(["-sS", "-m", "10", "-w", "\n%{http_code}", "-H", &authorization(cloud)?, "--cacert"]);
+    curl.args(["-sS", "-m", "10", "-w", "\n%{http_code}", "-H", authorization, "--cacert"]);
     curl.arg(cloud.ca()).arg(format!("{}{path}", cloud.api_url(service)?));
     curl.args(request.into_iter().flat_map(|request| ["--json", request]));
     let stdout = output(&mut curl)?;
