@@ -7,10 +7,11 @@ import { test } from "node:test";
 
 import { eventually, origin, photon, pidOf, reconfigure, shell, User } from "./driver.js";
 
-// First, because FlareDB must have no zones yet.
 test("the services page follows a migration", async (context) => {
   reconfigure("flashdns", (config) => config.replace('backend = "flaredb"\nregistry', 'backend = "chainfire"\nendpoints'));
   await eventually(() => photon("dns zone create moving.test"));
+  // A migration refuses a namespace that has records.
+  shell("n1/bin/flaredb namespace delete flashdns --yes");
   const user = await User.admin();
   await user.go("Overview", "Services");
   await user.row(/flashdns.*chainfire.*Not started/).waitFor();
