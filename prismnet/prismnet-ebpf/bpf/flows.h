@@ -4,6 +4,7 @@
  *
  * Each flow has a BPF timer, so flows expire even while no PrismNET process runs. An LRU map would need no
  * timers, but one port could evict the flows of all others, and evictions could not be credited to budgets.
+ * `expiry.h` handles the flows for which the kernel has no timer.
  */
 #pragma once
 
@@ -118,12 +119,11 @@ static __always_inline bool is_mapping_in_use(const struct flow_key *key, const 
 }
 
 /*
- * The timer callback of a flow. A port's flow expires when it is idle or the port is gone, and an SNAT
- * mapping expires after its flow.
+ * Deletes a flow if it has expired, and returns 0. Otherwise returns the ticks until it can expire. A port's
+ * flow expires when it is idle or the port is gone, and an SNAT mapping expires after its flow.
  */
-static int on_flow_timer(void *map, struct flow_key *key, struct flow *flow)
+static __always_inline __u32 expire_flow(const struct flow_key *key, const struct flow *flow)
 {
-	(void)map;
 	__u32 interface = key->interface;
 	__u32 idle_ticks = current_tick() - flow->last_tick;
 	const __u32 *port_flows = bpf_map_lookup_elem(&usage, &interface);
@@ -132,13 +132,27 @@ static int on_flow_timer(void *map, struct flow_key *key, struct flow *flow)
 	__u32 timeout = idle_timeout(flow, key->protocol,
 				     account && account->is_busy ? FLOWS_MAX : port_flows ? *port_flows : 0);
 	if (interface & SNAT_MAPPING ? is_mapping_in_use(key, flow)
-				     : idle_ticks < timeout && bpf_map_lookup_elem(&ports, &interface)) {
-		start_timer(flow, interface & SNAT_MAPPING ? timeout : timeout - idle_ticks);
-	} else {
-		log_flow(key, flow, ENDED);
-		delete_flow(key, flow);
-	}
+				     : idle_ticks < timeout && bpf_map_lookup_elem(&ports, &interface))
+		return interface & SNAT_MAPPING ? timeout : timeout - idle_ticks;
+	log_flow(key, flow, ENDED);
+	delete_flow(key, flow);
 	return 0;
+}
+
+static int on_flow_timer(void *map, struct flow_key *key, struct flow *flow)
+{
+	(void)map;
+	__u32 ticks = expire_flow(key, flow);
+	if (ticks)
+		start_timer(flow, ticks);
+	return 0;
+}
+
+/* Allocates a flow's timer, without starting it. Returns false if the kernel fails. */
+static __always_inline bool create_timer(struct flow *flow)
+{
+	return !bpf_timer_init(&flow->timer, &flows, CLOCK_MONOTONIC) &&
+	       !bpf_timer_set_callback(&flow->timer, on_flow_timer);
 }
 
 /*
@@ -165,15 +179,17 @@ static __always_inline bool insert_flow(const struct flow_key *key, const struct
 		return flow;
 	count_flows(count, 1);
 	charge_account(&flow->account, flow->charges, 1);
-	if (bpf_timer_init(&flow->timer, &flows, CLOCK_MONOTONIC) ||
-	    bpf_timer_set_callback(&flow->timer, on_flow_timer)) {
-		delete_flow(key, flow);
-		return false;
-	}
 	/* SNAT mappings are never logged, and their call chain has no stack left for this call. */
 	if (is_port_flow)
 		log_flow(key, flow, BEGAN);
-	start_timer(flow, idle_timeout(flow, key->protocol, *count));
+	if (create_timer(flow)) {
+		start_timer(flow, idle_timeout(flow, key->protocol, *count));
+		return true;
+	}
+	struct untimed *counts = lookup_untimed();
+	if (counts)
+		__sync_fetch_and_add(&counts->flows, 1);
+	flow->is_untimed = true;
 	return true;
 }
 

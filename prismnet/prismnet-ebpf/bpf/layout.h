@@ -314,7 +314,8 @@ struct flow {
 	__u8 is_recorded;
 	/* A mask of `enum charge`, and the charged account. Flows of older programs have zeros here. */
 	__u8 charges;
-	__u8 zero;
+	/* The kernel gave it no timer; see `expiry.h`. */
+	__u8 is_untimed;
 	__u32 account;
 	/* The start time on the monotonic clock. */
 	__u64 began_ns;
@@ -364,7 +365,17 @@ struct refusal {
 	struct traffic traffic;
 	/* The key of the first dropped packet. */
 	struct flow_key first;
-	__u8 zero[4];
+	/* The kernel gave it no timer; see `expiry.h`. */
+	__u8 is_untimed;
+	__u8 zero[3];
+};
+
+/* The number of entries without a timer in each table. */
+struct untimed {
+	__u32 flows;
+	__u32 refusals;
+	/* Set while `prismnet_expire` runs. */
+	__u32 is_expiring;
 };
 
 /* The kind of a step in a test run. */

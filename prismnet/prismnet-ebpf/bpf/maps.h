@@ -139,6 +139,19 @@ struct {
 
 TABLE(refusals, BPF_MAP_TYPE_HASH, REFUSALS_MAX, struct refusal_key, struct refusal);
 
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, struct untimed);
+} untimed SEC(".maps");
+
+static __always_inline struct untimed *lookup_untimed(void)
+{
+	__u32 index = 0;
+	return bpf_map_lookup_elem(&untimed, &index);
+}
+
 /* The steps of the latest test run. User space performs one test run at a time. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);

@@ -10,6 +10,7 @@
  * a dual licence, while the sources have the project's.
  */
 #include "evaluate.h"
+#include "expiry.h"
 #include "lan.h"
 #include "vip.h"
 

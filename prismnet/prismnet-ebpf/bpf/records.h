@@ -72,17 +72,17 @@ static __always_inline __u32 *usage_counter(__u32 key)
 	return bpf_map_lookup_elem(&usage, &key);
 }
 
-/* The timer callback of a refusal counter. Logs the last tick's drops, or deletes the counter if idle. */
-static int on_refusal_timer(void *map, struct refusal_key *key, struct refusal *refusal)
+/* Logs a refusal counter's drops since the last call, and returns true. Deletes the counter if there are none. */
+static __always_inline bool flush_refusal(const struct refusal_key *key, struct refusal *refusal)
 {
 	__u32 usage_key = REFUSAL_USAGE | key->interface;
 	__u64 packets = __sync_lock_test_and_set(&refusal->traffic.packets, 0);
 	__u64 bytes = __sync_lock_test_and_set(&refusal->traffic.bytes, 0);
 	if (!packets) {
 		__u32 *counters = bpf_map_lookup_elem(&usage, &usage_key);
-		if (!bpf_map_delete_elem(map, key) && counters)
+		if (!bpf_map_delete_elem(&refusals, key) && counters)
 			__sync_fetch_and_add(counters, -1);
-		return 0;
+		return false;
 	}
 	struct record *record = reserve_record();
 	if (record) {
@@ -100,7 +100,15 @@ static int on_refusal_timer(void *map, struct refusal_key *key, struct refusal *
 		record->received = key->is_sent ? none : refused;
 		submit_record(record);
 	}
-	bpf_timer_start(&refusal->timer, 1ull << TICK_BITS, 0);
+	return true;
+}
+
+/* The timer callback of a refusal counter, once per tick. */
+static int on_refusal_timer(void *map, struct refusal_key *key, struct refusal *refusal)
+{
+	(void)map;
+	if (flush_refusal(key, refusal))
+		bpf_timer_start(&refusal->timer, 1ull << TICK_BITS, 0);
 	return 0;
 }
 
@@ -122,8 +130,14 @@ static __always_inline struct refusal *refusal_counter(const struct refusal_key 
 		return refusal;
 	__sync_fetch_and_add(counters, 1);
 	if (!bpf_timer_init(&refusal->timer, &refusals, CLOCK_MONOTONIC) &&
-	    !bpf_timer_set_callback(&refusal->timer, on_refusal_timer))
+	    !bpf_timer_set_callback(&refusal->timer, on_refusal_timer)) {
 		bpf_timer_start(&refusal->timer, 1ull << TICK_BITS, 0);
+		return refusal;
+	}
+	struct untimed *counts = lookup_untimed();
+	if (counts)
+		__sync_fetch_and_add(&counts->refusals, 1);
+	refusal->is_untimed = true;
 	return refusal;
 }
 

@@ -161,7 +161,10 @@ pub(crate) fn load(program: &mut Ebpf) -> Result<(), Error> {
     ENTRY_POINTS.into_iter().try_for_each(|name| load_entry_point(program, name).map(drop))
 }
 
-fn load_entry_point<'a>(program: &'a mut Ebpf, name: &'static str) -> Result<&'a mut SchedClassifier, Error> {
+pub(crate) fn load_entry_point<'a>(
+    program: &'a mut Ebpf,
+    name: &'static str,
+) -> Result<&'a mut SchedClassifier, Error> {
     let program_error = |error| Error::Program(Box::new(error));
     let entry_point = program.program_mut(&format!("prismnet_{name}")).ok_or(Error::Missing(name))?;
     let entry_point: &mut SchedClassifier = entry_point.try_into().map_err(program_error)?;

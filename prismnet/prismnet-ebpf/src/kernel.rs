@@ -17,6 +17,7 @@ use prismnet_fabric::{
 
 use crate::{
     Error, Forward, Hook, Inspector, Lans, Records, TestRun,
+    expiry::Expiry,
     forwards::ForwardMap,
     hooks::{Attachments, Hooks},
     isolation::{Account, FlowTable, Isolation, IsolationMaps},
@@ -36,6 +37,7 @@ pub struct Kernel {
     forwards: ForwardMap,
     hooks: Hooks,
     steps: Steps,
+    _expiry: Expiry,
     /// The pin directory.
     dir: PathBuf,
 }
@@ -72,6 +74,7 @@ impl Kernel {
         let forwards = ForwardMap::new(&mut program)?;
         let steps = take_map(&mut program, "steps")?;
         let hooks = Hooks::new(&mut program, dir.join(HOOKS_DIR))?;
+        let expiry = Expiry::start(&mut program)?;
         Ok(Self {
             program,
             tables,
@@ -80,6 +83,7 @@ impl Kernel {
             forwards,
             hooks,
             steps: Steps(steps),
+            _expiry: expiry,
             dir: dir.to_owned(),
         })
     }

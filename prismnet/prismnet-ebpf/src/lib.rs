@@ -17,6 +17,7 @@
 
 mod deprecated;
 mod error;
+mod expiry;
 mod forwards;
 mod hooks;
 mod inspect;

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The names of the maps that the program writes, of its settings, and of those that hold no [`Rows`].
-pub(crate) const STATE_MAPS: [&str; 23] = [
+pub(crate) const STATE_MAPS: [&str; 24] = [
     "settings",
     "flows",
     "usage",
@@ -30,6 +30,7 @@ pub(crate) const STATE_MAPS: [&str; 23] = [
     "records",
     "lost",
     "refusals",
+    "untimed",
     "policies",
     "closed",
     "accounts",

@@ -1,6 +1,7 @@
 //! Tests that run the eBPF program on single frames.
 
 mod differential;
+mod expiry;
 mod frames;
 mod isolation;
 mod node;

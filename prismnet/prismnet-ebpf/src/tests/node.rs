@@ -20,7 +20,9 @@ use prismnet_fabric::{
 use uuid::Uuid;
 
 use crate::{
-    Record, Records, TestRun, hooks,
+    Record, Records, TestRun,
+    expiry::Expiry,
+    hooks,
     isolation::{Isolation, IsolationMaps},
     kernel,
     tables::{Tables, take_map},
@@ -61,6 +63,7 @@ pub(super) struct TestNode {
     pub(super) records: Records,
     steps: Steps,
     pub(super) local: LocalState,
+    _expiry: Expiry,
 }
 
 /// Encodes an address for the program, as IPv6 or IPv4-mapped IPv6.
@@ -81,7 +84,8 @@ pub(super) fn load() -> TestNode {
     let records = Records::from_program(&mut program).unwrap().unwrap();
     let steps = Steps(take_map(&mut program, "steps").unwrap());
     let isolation = IsolationMaps::new(&mut program).unwrap();
-    TestNode { program, isolation, tables, records, steps, local: LocalState::default() }
+    let expiry = Expiry::start(&mut program).unwrap();
+    TestNode { program, isolation, tables, records, steps, local: LocalState::default(), _expiry: expiry }
 }
 
 impl TestNode {
@@ -118,6 +122,20 @@ impl TestNode {
         let total = self.program.map_mut("total").unwrap();
         let mut total: Array<&mut MapData, u32> = total.try_into().unwrap();
         total.set(0, flows, 0).unwrap();
+    }
+
+    /// Makes every allocation of a timer fail. The kernel has no timers for a map that no process holds.
+    pub(super) fn deny_timers(&mut self) {
+        for name in ["flows", "refusals"] {
+            drop(self.program.take_map(name).unwrap());
+        }
+    }
+
+    /// Returns the numbers of flows and of refusal counters without a timer.
+    pub(super) fn untimed(&self) -> [u32; 2] {
+        let counts: Array<&MapData, [u32; 3]> = self.program.map("untimed").unwrap().try_into().unwrap();
+        let [flows, refusals, _] = counts.get(&0, 0).unwrap();
+        [flows, refusals]
     }
 
     /// Drains the flow log.
