@@ -87,11 +87,16 @@ pub(crate) fn own_cpu_s(pids: impl IntoIterator<Item = u32>) -> f64 {
 
 fn ticks_of(pid: u32) -> Result<u64> {
     let mut ticks = own_ticks_of(pid)?;
-    let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
-    for child in children.split_whitespace() {
-        ticks += ticks_of(child.parse()?)?;
+    for child in children(pid) {
+        ticks += ticks_of(child)?;
     }
     Ok(ticks)
+}
+
+/// Returns the processes that the main thread of `pid` has started.
+pub(crate) fn children(pid: u32) -> Vec<u32> {
+    let list = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
+    list.split_whitespace().filter_map(|child| child.parse().ok()).collect()
 }
 
 fn own_ticks_of(pid: u32) -> Result<u64> {

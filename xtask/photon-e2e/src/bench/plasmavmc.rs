@@ -11,6 +11,7 @@ mod lists;
 mod qemu;
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
     process::Command,
@@ -29,7 +30,7 @@ use super::{
 use crate::{
     isolated::Isolated,
     namespace::Namespace,
-    process::{output, own_cpu_s, resident_bytes},
+    process::{children, output, own_cpu_s, resident_bytes},
     scenarios::instances::guest::{GuestFiles, READY},
     wait::wait_for,
 };
@@ -192,7 +193,7 @@ fn namespace_usage(namespace: &Namespace) -> Result<Usage> {
     let resident = qemu_pids(namespace)?.into_iter().filter_map(|pid| resident_bytes(pid).ok());
     Ok(Usage {
         resident_bytes: resident.max().unwrap_or_default(),
-        cpu_s: own_cpu_s(namespace.processes()?),
+        cpu_s: own_cpu_s(processes(namespace)?),
         ..Usage::default()
     })
 }
@@ -202,7 +203,13 @@ fn qemu_pids(namespace: &Namespace) -> Result<Vec<u32>> {
         let program = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
         program.file_name().is_some_and(|name| name.to_string_lossy().starts_with("qemu-system"))
     };
-    Ok(namespace.processes()?.into_iter().filter(is_qemu).collect())
+    Ok(processes(namespace)?.into_iter().filter(is_qemu).collect())
+}
+
+/// Returns the namespace's processes and their children. PlasmaVMC gives each QEMU a namespace of its own.
+fn processes(namespace: &Namespace) -> Result<BTreeSet<u32>> {
+    let members = namespace.processes()?;
+    Ok(members.into_iter().flat_map(|pid| children(pid).into_iter().chain([pid])).collect())
 }
 
 /// Waits until the console log contains the guest's ready message.

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
 
 use super::{
@@ -105,7 +105,8 @@ fn summarize_concurrent(
     let longest = durations.iter().max().copied().unwrap_or_default();
     durations.into_iter().for_each(|duration| record(&mut latencies, duration));
     let guests = qemu_pids(namespace)?;
-    let count = u64::try_from(guests.len())?.max(1);
+    ensure!(guests.len() >= CLONES, "found {} QEMU processes for {CLONES} guests", guests.len());
+    let count = u64::try_from(guests.len())?;
     let total_pss = guests.into_iter().map(pss_bytes).sum::<Result<u64>>()?;
     let after = Usage { resident_bytes: total_pss / count, ..namespace_usage(namespace)? };
     Ok(Measurement { written_bytes: None, ..summarize(&latencies, longest.as_secs_f64(), before, after) })
