@@ -55,10 +55,15 @@ const OPTIONS: &str = "--phases fuzzing --max-examples 10 \
                        --exclude-checks positive_data_acceptance,negative_data_rejection \
                        --continue-on-failure --no-color --generation-database none";
 /// A node cannot tell a lost block from one that never existed, so `data_loss` is the documented answer to both.
+/// The example's backup server has a name that does not resolve, which asks the caller to try again.
 const CONFIG: &str = r#"
 [[operations]]
 include-operation-id = "Recovery_ReadData"
 checks.not_a_server_error.expected-statuses = ["2xx", "4xx", "500"]
+
+[[operations]]
+include-operation-id = "BackupServers_ReportBackupServers"
+checks.not_a_server_error.expected-statuses = ["2xx", "4xx", "503"]
 "#;
 /// The time limit for a schemathesis run.
 const FUZZ_TIMEOUT: Duration = Duration::from_secs(180);
