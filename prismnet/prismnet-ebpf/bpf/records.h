@@ -72,7 +72,7 @@ static __always_inline __u32 *usage_counter(__u32 key)
 	return bpf_map_lookup_elem(&usage, &key);
 }
 
-/* Logs a refusal counter's drops since the last call, and returns true. Deletes the counter if there are none. */
+/* Logs the drops since the last call, and returns true. Deletes the counter if there are none. */
 static __always_inline bool flush_refusal(const struct refusal_key *key, struct refusal *refusal)
 {
 	__u32 usage_key = REFUSAL_USAGE | key->interface;

@@ -1,7 +1,7 @@
 //! A thread that expires the flows and refusal counters for which the kernel had no timer (`bpf/expiry.h`).
 
 use std::{
-    sync::mpsc::{self, Receiver, RecvTimeoutError, Sender},
+    sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
@@ -19,7 +19,7 @@ const FRAME: [u8; 64] = [0; 64];
 
 /// Owns the thread, and stops it on drop.
 #[derive(Debug)]
-pub(crate) struct Expiry(Option<(Sender<()>, JoinHandle<()>)>);
+pub(crate) struct Expiry(Option<(SyncSender<()>, JoinHandle<()>)>);
 
 impl Expiry {
     pub(crate) fn start(program: &mut Ebpf) -> Result<Self, Error> {
@@ -27,7 +27,7 @@ impl Expiry {
             .info()
             .and_then(|info| SchedClassifier::from_program_info(info, ENTRY_POINT.into()))
             .map_err(|error| Error::Program(Box::new(error)))?;
-        let (stop, stop_signal) = mpsc::channel();
+        let (stop, stop_signal) = mpsc::sync_channel(0);
         let thread = thread::Builder::new().name("flow-expiry".to_owned());
         Ok(Self(Some((stop, thread.spawn(move || run(&entry_point, &stop_signal))?))))
     }
