@@ -36,10 +36,12 @@ static __always_inline __u64 client_hash(const struct flow_key *key, bool is_ipv
 	return mix(mix(high + port * GOLDEN) ^ low);
 }
 
-/* Returns the slot of the member for a new flow, or NO_MEMBER. */
-static __always_inline __u32 select_member(const struct service *service, const struct packet *packet)
+/*
+ * Returns the slot of the member for a client's hash, or NO_MEMBER. The function is global so that the verifier
+ * checks its loop separately. Otherwise the program exceeds the verifier's limit on Linux 6.1.
+ */
+__noinline __u32 probe_members(__u32 service_slot, __u64 hash)
 {
-	__u32 service_slot = service->slot;
 	__u32 index = 0;
 	void *ring = bpf_map_lookup_elem(&rings, &service_slot);
 	if (!ring)
@@ -47,11 +49,10 @@ static __always_inline __u32 select_member(const struct service *service, const 
 	const struct maglev_table *table = bpf_map_lookup_elem(ring, &index);
 	if (!table)
 		return NO_MEMBER;
-	__u16 port = service->flags & BY_ADDRESS ? 0 : bpf_ntohs(packet->key->from_port);
-	__u64 hash = client_hash(packet->key, packet->is_ipv6, port);
 	for (int probe = 0; probe < PROBES_MAX; probe++, hash += GOLDEN) {
-		__u32 entry = below(mix(hash), MAGLEV_ENTRIES);
-		/* Never true; it states the bound for the verifier. */
+		__u64 entry = below(mix(hash), MAGLEV_ENTRIES);
+		/* Never true; it states the bound for the verifier. The barrier keeps the compiler from removing it. */
+		barrier_var(entry);
 		if (entry >= MAGLEV_ENTRIES)
 			break;
 		__u32 member_slot = table->members[entry];
@@ -60,4 +61,11 @@ static __always_inline __u32 select_member(const struct service *service, const 
 			return member_slot;
 	}
 	return NO_MEMBER;
+}
+
+/* Returns the slot of the member for a new flow, or NO_MEMBER. */
+static __always_inline __u32 select_member(const struct service *service, const struct packet *packet)
+{
+	__u16 port = service->flags & BY_ADDRESS ? 0 : bpf_ntohs(packet->key->from_port);
+	return probe_members(service->slot, client_hash(packet->key, packet->is_ipv6, port));
 }

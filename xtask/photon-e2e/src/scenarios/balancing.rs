@@ -15,6 +15,7 @@ mod idle;
 mod invalid_commands;
 mod long_lived;
 mod octavia;
+mod old_kernel;
 mod outages;
 mod packets;
 mod projects;
@@ -53,6 +54,7 @@ pub(super) use self::{
     idle::{idle_connections_take_16_kib_each, idle_http2_connections_take_24_kib_each},
     invalid_commands::invalid_load_balancers_are_rejected_without_changes,
     octavia::{octavia_cookbook_commands_work, octavia_tempest_tests_pass},
+    old_kernel::oldest_kernel_accepts_the_balancing_program,
     outages::load_is_balanced_while_the_database_and_the_api_restart,
     packets::kernel_balances_packets_without_the_process,
     projects::load_balancers_belong_to_their_project,

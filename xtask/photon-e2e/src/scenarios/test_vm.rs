@@ -8,9 +8,10 @@ use std::{
     process::Command,
 };
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 
 use super::suites::{cached_dir, run_in_dir};
+use crate::process::install_hint;
 
 const KERNEL: &str = include_str!("test_vm/kernel.sh");
 const INITRAMFS: &str = include_str!("test_vm/initramfs.sh");
@@ -66,4 +67,12 @@ pub(super) fn build_initramfs(dir: &Path, contents: &Contents<'_>) -> Result<Pat
     command.arg("initramfs.sh").arg(&kernel).arg(modules).args(contents.extra_paths);
     run_in_dir(dir, &mut command)?;
     Ok(kernel.join("vmlinuz"))
+}
+
+/// Returns the path of a program to copy into a VM.
+pub(super) fn find_system_program(program: &str) -> Result<PathBuf> {
+    let dirs = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"].map(Path::new);
+    let mut paths = dirs.iter().map(|dir| dir.join(program));
+    let path = paths.find(|path| path.exists());
+    path.with_context(|| format!("{program} is not installed{}", install_hint(program)))
 }

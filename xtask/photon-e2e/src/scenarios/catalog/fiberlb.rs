@@ -35,6 +35,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    16 balancing::bgp_router_spreads_clients_over_nodes "root ip curl bird" timed,
     Full Flaredb    13 balancing::address_fails_over_within_a_second "root ip nft curl" timed exclusive,
     Full Flaredb     9 balancing::kernel_balances_packets_without_the_process "root ip curl" timed exclusive,
+    Full Embedded   30 balancing::oldest_kernel_accepts_the_balancing_program "bpftool qemu-system-x86_64 busybox",
     Full Flaredb  1768 balancing::octavia_tempest_tests_pass "root ip curl python3 openssl",
     Full Flaredb    66 balancing::thousand_changes_in_a_minute_are_hitless "curl openssl wrk" timed exclusive,
     Full Flaredb    72 balancing::database_outage_and_process_replacement_are_hitless "curl openssl wrk" exclusive,

@@ -21,8 +21,8 @@ use super::{
 use crate::{
     cloud::{Backend, Cloud, Layout, binary, is_ready},
     isolated::Isolated,
-    process::{Process, install_hint},
-    scenarios::test_vm::{self, Contents},
+    process::Process,
+    scenarios::test_vm::{self, Contents, find_system_program},
     wait::wait_for,
 };
 
@@ -122,13 +122,6 @@ fn start_vm(dir: &Path, home: &Path, ports: [u16; 2]) -> Result<Process> {
         ["-m", "1024", "-smp", "2", "-netdev", &network, "-device", "virtio-net-pci,netdev=net,romfile="];
     let args: Vec<_> = args.iter().map(String::as_str).chain(hardware).collect();
     Process::start("qemu-system-x86_64", &args, &dir.join("console.log"))
-}
-
-fn find_system_program(program: &str) -> Result<PathBuf> {
-    let dirs = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"].map(Path::new);
-    let mut paths = dirs.iter().map(|dir| dir.join(program));
-    let path = paths.find(|path| path.exists());
-    path.with_context(|| format!("{program} is not installed{}", install_hint(program)))
 }
 
 /// Creates two namespaces in the VM and plugs them into one network.
