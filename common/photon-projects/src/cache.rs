@@ -10,6 +10,7 @@ mod sessions;
 
 use std::{
     collections::HashMap,
+    panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe},
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -45,14 +46,20 @@ const LIMITS: CacheLimits = CacheLimits { records_max: 600_000, bytes_max: 768 <
 #[derive(Debug, Clone)]
 pub struct Projects(Arc<Shared>);
 
+// These traits are part of the released API.
+const _: () = {
+    const fn assert_unwind_safe<T: UnwindSafe + RefUnwindSafe>() {}
+    assert_unwind_safe::<Projects>();
+};
+
 #[derive(Debug)]
 struct Shared {
     state: watch::Sender<CacheState>,
     /// Notified when a lookup needs the namespace before it is open.
     poll_requested: Notify,
     uses: Recorder,
-    /// Knows the tokens file. `None` outside a server.
-    operators: Option<Authenticator>,
+    /// Knows the tokens file. `None` outside a server. It is only read, so a panic cannot leave it inconsistent.
+    operators: Option<AssertUnwindSafe<Authenticator>>,
 }
 
 #[derive(Debug, Clone)]
@@ -115,6 +122,7 @@ impl Projects {
 
     fn new(state: CacheState, operators: Option<Authenticator>) -> Self {
         let state = watch::Sender::new(state);
+        let operators = operators.map(AssertUnwindSafe);
         Self(Arc::new(Shared { state, poll_requested: Notify::new(), uses: Recorder::default(), operators }))
     }
 

@@ -3,8 +3,8 @@
 //! Few batches read a range, so the records are put in key order only when one does.
 
 use std::{
-    cell::RefCell,
     collections::{BTreeMap, HashMap},
+    sync::{Mutex, PoisonError},
 };
 
 use bytes::Bytes;
@@ -26,8 +26,9 @@ struct Record {
 pub(crate) struct PendingRecords {
     records: Vec<Record>,
     positions: HashMap<Fingerprint, usize, RandomState>,
-    /// The positions of the leading records, as many as existed at the last range read.
-    ordered: RefCell<BTreeMap<(NamespaceId, Bytes), usize>>,
+    /// The positions of the leading records, as many as existed at the last range read. The mutex keeps
+    /// [`crate::Transaction`] `Sync`, as it was released.
+    ordered: Mutex<BTreeMap<(NamespaceId, Bytes), usize>>,
 }
 
 impl PendingRecords {
@@ -46,7 +47,7 @@ impl PendingRecords {
 
     /// Returns the newest state of the records in `span`, whatever its revision.
     pub(crate) fn range(&self, namespace: NamespaceId, span: &Span) -> PendingWrites {
-        let mut ordered = self.ordered.borrow_mut();
+        let mut ordered = self.ordered.lock().unwrap_or_else(PoisonError::into_inner);
         for (position, record) in self.records.iter().enumerate().skip(ordered.len()) {
             ordered.insert((record.namespace, record.key.clone()), position);
         }
@@ -75,6 +76,9 @@ mod tests {
     use proptest::{collection::vec, prelude::*};
 
     use super::*;
+
+    const fn assert_sync<T: Sync>() {}
+    const _: () = assert_sync::<crate::Transaction<'_>>();
 
     proptest! {
         #[test]
