@@ -118,6 +118,10 @@ pub(crate) fn cargo_for_profile(release: bool) -> Result<Command> {
         }
     }
     cargo.envs(build_environment(release)?).env("CARGO_TARGET_DIR", target());
+    if env::var_os("MALLOC_CONF").is_none() {
+        // rustc allocates with jemalloc, and compiles faster in huge pages.
+        cargo.env("MALLOC_CONF", "thp:always,metadata_thp:always");
+    }
     if progress::is_in_stage() {
         // The relay reads the progress bar, which cargo otherwise draws only on a terminal.
         cargo.env("CARGO_TERM_PROGRESS_WHEN", "always");
