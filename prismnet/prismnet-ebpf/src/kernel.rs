@@ -37,7 +37,7 @@ pub struct Kernel {
     forwards: ForwardMap,
     hooks: Hooks,
     steps: Steps,
-    _expiry: Expiry,
+    expiry: Expiry,
     /// The pin directory.
     dir: PathBuf,
 }
@@ -83,7 +83,7 @@ impl Kernel {
             forwards,
             hooks,
             steps: Steps(steps),
-            _expiry: expiry,
+            expiry,
             dir: dir.to_owned(),
         })
     }
@@ -132,6 +132,11 @@ impl Kernel {
     /// Returns the projects' usage by account number.
     pub fn accounts(&self) -> Result<BTreeMap<u32, Account>, Error> {
         self.isolation.accounts()
+    }
+
+    /// Whether the latest scan for flows without a kernel timer failed. Such flows stay until one succeeds.
+    pub fn is_expiry_failing(&self) -> bool {
+        self.expiry.is_failing()
     }
 
     /// Opens the flow table for another thread.

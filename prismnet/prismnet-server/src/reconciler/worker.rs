@@ -48,6 +48,7 @@ const COUNTER_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const LOAD_RETRY_DELAY: Duration = Duration::from_secs(5);
 const TRUNCATED: &str =
     "the project has more rules, routes or addresses than fit on this node, and some are not in effect";
+const EXPIRY_FAILING: &str = "some ended connections cannot be removed, and count against the ports' limits";
 
 /// Applies plans to the kernel.
 #[derive(Debug)]
@@ -209,7 +210,8 @@ impl Worker {
     }
 
     fn set_condition(&self, problem: Option<String>) {
-        match problem {
+        let is_expiry_failing = self.kernel.as_ref().is_some_and(Kernel::is_expiry_failing);
+        match problem.as_deref().or_else(|| is_expiry_failing.then_some(EXPIRY_FAILING)) {
             Some(problem) => self.condition.ok_with(format!("degraded: {problem}")),
             None => self.condition.ok(),
         }
