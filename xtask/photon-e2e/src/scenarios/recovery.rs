@@ -34,6 +34,14 @@ pub(super) async fn backup_of_release_0_3_is_restored(run: Run) -> Result<()> {
     check_recording(run.dir, RESTORE, "56115841").await
 }
 
+pub(super) async fn cloud_of_release_0_4_opens_intact(run: Run) -> Result<()> {
+    check_recording(run.dir, OPEN, "0.4.0").await
+}
+
+pub(super) async fn backup_of_release_0_4_is_restored(run: Run) -> Result<()> {
+    check_recording(run.dir, RESTORE, "0.4.0").await
+}
+
 /// Makes the files that `released` keeps of a release, and checks them as later releases will.
 pub(super) async fn recording_of_this_build_opens_and_is_restored(run: Run) -> Result<()> {
     run_script(run.dir.clone(), "recovery/record.sh", Vec::new()).await?;
