@@ -21,8 +21,8 @@ use xtask::{cache, process::output};
 use crate::{progress, workspace};
 
 /// The commit of the last release, and the start of its heading in the changelog.
-const BASELINE_COMMIT: &str = "561158413a63f31df6691a5bcca648e2baf218fa";
-const BASELINE_HEADING: &str = "## 0.3.0";
+const BASELINE_COMMIT: &str = "2be3872777227ebf7bfb55ddf073c4e0c0f22b1b";
+const BASELINE_HEADING: &str = "## 0.4.0";
 
 /// Test tooling and parts of the CLI, whose APIs are not released.
 const INTERNAL_LIBRARIES: [&str; 3] = ["photon_backup", "photon_client", "xtask"];

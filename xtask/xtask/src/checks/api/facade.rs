@@ -12,8 +12,8 @@ use tempfile::TempDir;
 
 use super::findings::{self, Finding};
 
-/// Each facade with a library whose items it re-exports at the same paths.
-const SOURCES: [(&str, &str); 2] = [("photon_join", "photon_cluster"), ("photon_join", "photon_control")];
+/// Each facade with a library to which its items have moved since the last release, keeping their paths.
+const SOURCES: [(&str, &str); 0] = [];
 /// The lints for an item that has no path in a crate.
 const MISSING_ITEM_LINTS: [&str; 6] = [
     "enum_missing",
