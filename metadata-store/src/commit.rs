@@ -3,7 +3,6 @@
 use std::fmt;
 
 use bytes::Bytes;
-use uuid::Uuid;
 
 use crate::{StoreError, Version, check};
 
@@ -81,9 +80,9 @@ impl Write {
 pub struct IdempotencyId(Bytes);
 
 impl IdempotencyId {
-    /// Generates a random id.
+    /// Generates a unique id, from the time and 80 random bits.
     pub fn random() -> IdempotencyId {
-        IdempotencyId(Bytes::copy_from_slice(Uuid::new_v4().as_bytes()))
+        IdempotencyId(flaredb_client::idempotency_id())
     }
 
     /// Wraps an id chosen by the caller.

@@ -1,6 +1,9 @@
 //! Operations on Strong namespaces: linearizable reads and compare-and-swap writes of versioned records.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use bytes::Bytes;
 use flaredb_proto::{
@@ -45,9 +48,15 @@ pub(crate) fn cas_client(channel: Channel) -> KvCasClient<Channel> {
     KvCasClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
-/// Generates a random, unique id for [`CommitRequest::idempotency_id`].
+/// Generates a unique id for [`CommitRequest::idempotency_id`]: 48 bits of milliseconds and 80 random bits.
+///
+/// The database looks up and stores ascending ids at a lower cost than random ones. A wrong clock loses only
+/// that advantage.
 pub fn idempotency_id() -> Bytes {
-    Bytes::copy_from_slice(&rand::random::<[u8; 16]>())
+    const RANDOM_BITS: u32 = 80;
+    let time_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+    let random = rand::random::<u128>() >> (u128::BITS - RANDOM_BITS);
+    Bytes::copy_from_slice(&(time_ms << RANDOM_BITS | random).to_be_bytes())
 }
 
 impl RdbClient {
@@ -251,4 +260,20 @@ fn batch_to_swap(response: CommitResponse) -> Swap {
 
 fn to_swap(success: bool, revision: u64, version: u64, value: Bytes) -> Swap {
     if success { Swap::Done(revision) } else { Swap::Conflict { version, value } }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn ids_are_distinct_and_start_with_the_time() {
+        let ids: BTreeSet<Bytes> = (0..10_000).map(|_| idempotency_id()).collect();
+
+        assert_eq!(ids.len(), 10_000);
+        let id = u128::from_be_bytes(ids.first().unwrap()[..].try_into().unwrap());
+        assert!(UNIX_EPOCH.elapsed().unwrap().as_millis().abs_diff(id >> 80) < 3_600_000);
+    }
 }

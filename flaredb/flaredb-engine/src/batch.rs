@@ -3,7 +3,10 @@
 //! Later entries must see the unwritten changes of earlier ones, so changes go into an overlay that lookups
 //! check first. Each row is passed to RocksDB once, in key order, for locality in the memtable.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use bytes::Bytes;
 use rocksdb::WriteBatch;
@@ -17,9 +20,9 @@ use crate::{
     namespace::Table,
     pending::PendingRecords,
     planted,
-    recent::{Current, RecentWrites},
+    recent::{Current, Prefetched, RecentWrites},
     subscriptions::ChangedKey,
-    versions::{self, OwnedVersion, VersionReader},
+    versions::{self, OwnedVersion, Version, VersionReader},
     visit::{PendingWrites, RecordView},
 };
 
@@ -36,11 +39,16 @@ pub(crate) struct Batch<'a> {
     pub(crate) gaps: &'a Gaps,
     /// Opened on the first miss in the recent-writes cache.
     version_reader: Option<VersionReader<'a>>,
+    prefetched: Prefetched,
+    /// The number of existing records that the recent-writes cache did not have.
+    cold_records: u64,
     records: PendingRecords,
     /// The `cas` rows for `records`. Their keys are always new.
     versions: Vec<NewRow>,
     /// The `hist` rows added by this batch, in order.
     events: Vec<NewRow>,
+    /// Ranges of `hist` keys in which this batch deletes every stored row. The overlay has those deletes too.
+    emptied_history: Vec<Range<Vec<u8>>>,
     /// All other puts and deletes, by column family.
     overlays: BTreeMap<&'static str, Overlay>,
     /// The namespace table, including this batch's changes.
@@ -59,6 +67,7 @@ pub(crate) struct CommittedBatch {
     /// The namespaces that were changed or removed.
     pub(crate) touched: Vec<NamespaceId>,
     pub(crate) raw_cache_bytes: usize,
+    pub(crate) cold_records: u64,
     pub(crate) changed_keys: Vec<ChangedKey>,
     pub(crate) rewritten: BTreeSet<NamespaceId>,
 }
@@ -72,12 +81,15 @@ impl<'a> Batch<'a> {
     ) -> Self {
         Self {
             engine,
+            prefetched: std::mem::take(&mut recent_writes.prefetched),
+            cold_records: 0,
             recent_writes,
             gaps,
             version_reader: None,
             records: PendingRecords::default(),
             versions: Vec::new(),
             events: Vec::new(),
+            emptied_history: Vec::new(),
             overlays: BTreeMap::new(),
             table,
             changed: BTreeSet::new(),
@@ -147,6 +159,12 @@ impl<'a> Batch<'a> {
         self.overlays.entry(family).or_default().insert(key, None);
     }
 
+    /// Declares that this batch has deleted every stored `hist` row in `range`, so that one range tombstone can
+    /// replace the rows' own.
+    pub(crate) fn mark_history_emptied(&mut self, range: Range<Vec<u8>>) {
+        self.emptied_history.push(range);
+    }
+
     /// Returns up to `limit` rows in `start..end`, in key order, including changes in the overlay. The range
     /// must lie within one namespace or within `meta`.
     pub(crate) fn rows(
@@ -156,23 +174,28 @@ impl<'a> Batch<'a> {
         end: &[u8],
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, Bytes)>, EngineError> {
-        let mut merged = BTreeMap::new();
         let empty = Overlay::new();
         let overlay = self.overlays.get(family).unwrap_or(&empty);
-        let mode = rocksdb::IteratorMode::From(start, rocksdb::Direction::Forward);
         let options = Engine::total_order_before(end.to_vec());
-        for item in self.engine.db.iterator_cf_opt(self.engine.family(family)?, options, mode) {
-            let (key, row) = item?;
-            if merged.len() >= limit || self.in_removed_namespace(family, &key) {
+        let mut stored = self.engine.db.raw_iterator_cf_opt(self.engine.family(family)?, options);
+        stored.seek(start);
+        let mut rows = Vec::new();
+        while let Some((key, row)) = stored.item() {
+            if rows.len() >= limit || self.in_removed_namespace(family, key) {
                 break;
             }
-            if !overlay.contains_key(&*key) {
-                merged.insert(key.into_vec(), Bytes::from(row.into_vec()));
+            if !overlay.contains_key(key) {
+                rows.push((key.to_vec(), Bytes::copy_from_slice(row)));
             }
+            stored.next();
         }
-        let range = overlay.range(start.to_vec()..end.to_vec());
-        merged.extend(range.filter_map(|(key, row)| row.clone().map(|row| (key.clone(), row))).take(limit));
-        Ok(merged.into_iter().take(limit).collect())
+        stored.status()?;
+        let pending = overlay.range(start.to_vec()..end.to_vec());
+        rows.extend(pending.filter_map(|(key, row)| row.clone().map(|row| (key.clone(), row))).take(limit));
+        // The stable sort merges the two ordered runs.
+        rows.sort_by(|(left, _), (right, _)| left.cmp(right));
+        rows.truncate(limit);
+        Ok(rows)
     }
 
     pub(crate) fn engine(&self) -> &'a Engine {
@@ -229,10 +252,15 @@ impl<'a> Batch<'a> {
         {
             return Ok(Some(current));
         }
-        self.read_current(namespace, key)
+        self.read_current(namespace, key, record)
     }
 
-    fn read_current(&mut self, namespace: NamespaceId, key: &[u8]) -> Result<Option<Current>, EngineError> {
+    fn read_current(
+        &mut self,
+        namespace: NamespaceId,
+        key: &[u8],
+        record: Fingerprint,
+    ) -> Result<Option<Current>, EngineError> {
         let start_key = keys::versions_start(namespace, key);
         let is_removed = self.in_removed_namespace(CAS, &start_key);
         let overlay = self.overlays.get(CAS).into_iter().flat_map(|rows| rows.range(start_key.clone()..));
@@ -240,14 +268,18 @@ impl<'a> Batch<'a> {
             overlay.take_while(|(row, _)| keys::record_prefix(row) == keys::record_prefix(&start_key));
         let pending =
             pending.find_map(|(row, value)| value.as_ref().map(|value| versions::decode(row, value)));
-        let stored = match &mut self.version_reader {
+        let stored = match (self.prefetched.get(&record), &mut self.version_reader) {
             _ if is_removed => None,
-            Some(reader) => reader.newest(&start_key)?,
-            slot => slot.insert(VersionReader::open(self.engine)?).newest(&start_key)?,
+            (Some(row), _) => *row,
+            (None, Some(reader)) => reader.newest(&start_key)?.map(Version::summary),
+            (None, slot) => {
+                slot.insert(VersionReader::open(self.engine)?).newest(&start_key)?.map(Version::summary)
+            }
         };
+        self.cold_records += u64::from(stored.is_some());
         // Overlay rows here come from a restore, which may deliver versions in any order. Take the newest.
-        let latest = pending.transpose()?.into_iter().chain(stored).max_by_key(|version| version.number);
-        Ok(latest.and_then(|latest| Some(Current::new(latest.number, latest.value?))))
+        let rows = pending.transpose()?.map(Version::summary).into_iter().chain(stored);
+        Ok(rows.max_by_key(|(version, _)| *version).and_then(|(_, current)| current))
     }
 
     /// Returns a record's current value.
@@ -324,8 +356,8 @@ impl<'a> Batch<'a> {
         result?;
         let touched = self.changed.union(&self.removed).copied().collect();
         let raw_cache_bytes = self.recent_writes.raw_bytes();
-        let Self { table, changed_keys, rewritten, .. } = self;
-        Ok(CommittedBatch { table, touched, raw_cache_bytes, changed_keys, rewritten })
+        let Self { table, cold_records, changed_keys, rewritten, .. } = self;
+        Ok(CommittedBatch { table, touched, raw_cache_bytes, cold_records, changed_keys, rewritten })
     }
 
     /// The `cas` keys of all puts in this batch, including restored ones.
@@ -347,11 +379,16 @@ impl<'a> Batch<'a> {
                 write.delete_range_cf(self.engine.family(family)?, &start[..], &end[..]);
             }
         }
-        for (family, overlay) in &self.overlays {
-            let family = self.engine.family(family)?;
+        for range in &self.emptied_history {
+            write.delete_range_cf(self.engine.family(HIST)?, &range.start, &range.end);
+        }
+        for (name, overlay) in &self.overlays {
+            let family = self.engine.family(name)?;
+            let emptied = if *name == HIST { &self.emptied_history[..] } else { &[] };
             for (key, row) in overlay {
                 match row {
                     Some(row) => write.put_cf(family, key, row),
+                    None if emptied.iter().any(|range| range.contains(key)) => {}
                     None => write.delete_cf(family, key),
                 }
             }

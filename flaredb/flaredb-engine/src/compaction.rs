@@ -9,6 +9,7 @@
 //!
 //! Format 1 deletes only whole revisions in each command, together with their ids.
 
+use bytes::Bytes;
 use flaredb_proto::v1::Forgetting;
 
 use crate::{
@@ -21,6 +22,8 @@ use crate::{
 
 /// Maximum history rows processed per command. The leader proposes another command for the rest.
 const ROWS_MAX: usize = 4_096;
+/// Fewer rows are deleted one by one, because every range tombstone slows down reads of the history.
+const RANGE_DELETE_ROWS_MIN: usize = 1_024;
 
 impl Transaction<'_> {
     /// Compacts history up to and including `revision`, deleting at most a few thousand rows per call.
@@ -80,6 +83,9 @@ impl Transaction<'_> {
         (cursor.revision, cursor.position) =
             last.map_or(Ok((0, 0)), |(row_key, _)| next_position(row_key))?;
         let rows_scanned = rows.len();
+        if !rows.iter().any(|(row_key, _)| keys::is_id(row_key)) {
+            self.mark_emptied(&rows);
+        }
         let mut bytes = 0;
         for (row_key, row) in rows {
             if !keys::is_id(&row_key) {
@@ -126,10 +132,22 @@ impl Transaction<'_> {
         let last = rows.last().filter(|_| rows.len() == rows_max);
         cursor.ids_revision =
             last.map_or(Ok(end), |(row_key, _)| keys::revision_of(row_key).map(|last| last + 1))?;
+        if rows.iter().all(|(row_key, _)| keys::is_id(row_key)) {
+            self.mark_emptied(&rows);
+        }
         for (row_key, id) in rows.into_iter().filter(|(row_key, _)| keys::is_id(row_key)) {
             self.free_id(namespace, row_key, &id);
         }
         Ok(())
+    }
+
+    /// Prepares the deletion of all of these consecutive `hist` rows.
+    fn mark_emptied(&mut self, rows: &[(Vec<u8>, Bytes)]) {
+        if let [(first, _), .., (last, _)] = rows
+            && rows.len() >= RANGE_DELETE_ROWS_MIN
+        {
+            self.batch.mark_history_emptied(first.clone()..[last, &[0][..]].concat());
+        }
     }
 
     fn free_id(&mut self, namespace: NamespaceId, row_key: Vec<u8>, id: &[u8]) {

@@ -28,7 +28,6 @@ const BLOCK_BYTES: usize = 16 << 10;
 /// A get that misses the cache reads, checks and decompresses a whole block.
 const RECORD_BLOCK_BYTES: usize = 4 << 10;
 /// This many index keys share their prefixes, so that the index of small blocks still fits the cache.
-const INDEX_RESTART_INTERVAL: i32 = 8;
 /// The share of a memtable that its filter takes.
 const MEMTABLE_FILTER_RATIO: f64 = 0.01;
 const MEMTABLE_BYTES: usize = 32 << 20;
@@ -36,9 +35,16 @@ const MEMTABLE_BYTES: usize = 32 << 20;
 const MEMTABLES_BYTES_MIN: usize = 32 << 20;
 /// The bottommost of RocksDB's seven levels.
 const LAST_LEVEL: i32 = 6;
-/// The number of L0 files in a column family at which compaction is considered to be lagging. RocksDB starts
-/// compacting at 4. At 20 it throttles writes and stalls flushes.
-const L0_FILES_MAX: usize = 8;
+/// The number of L0 files at which RocksDB compacts by default.
+const L0_TRIGGER: usize = 4;
+/// The same for `cas`. Its writes are scattered, so each compaction of L0 rewrites the whole next level.
+const RECORDS_L0_TRIGGER: usize = 8;
+/// With this many L0 files beyond the trigger, compaction is considered to be lagging. At 20 files RocksDB
+/// throttles writes and stalls flushes.
+const L0_BACKLOG_MAX: usize = 4;
+/// A batch's rows are sorted, so each insert into the memtable starts its search at the previous one of its
+/// namespace. The `rocksdb` crate has no setter for this option.
+const INSERT_HINT: &str = "memtable_insert_with_hint_prefix_extractor=fixed:4";
 /// Target SST file size on a small disk, instead of 64 MiB. A compaction rewrites about ten files and
 /// temporarily needs that much free space.
 const SMALL_FILE_BYTES: u64 = 4 << 20;
@@ -83,6 +89,7 @@ pub struct Engine {
     pub(crate) db: Arc<DB>,
     pub(crate) durability: Durability,
     pub(crate) recent_bytes_max: usize,
+    small_disk: bool,
     pub(crate) damage_listener: Arc<DamageListener>,
 }
 
@@ -140,13 +147,16 @@ impl Engine {
         // Configure the unused default column family too. After a full disk, RocksDB resumes only once the
         // largest memtable would fit, and the default of 64 MiB equals the server's whole reserve.
         let names = FAMILIES.into_iter().chain([DEFAULT_COLUMN_FAMILY_NAME]);
-        let families = names
-            .map(|name| ColumnFamilyDescriptor::new(name, family_options(name, &cache, options.small_disk)));
-        let db = open(db_options, families.collect())?;
+        let describe = |name| {
+            let family_options = family_options(name, &cache, options.small_disk)?;
+            Ok(ColumnFamilyDescriptor::new(name, family_options))
+        };
+        let db = open(db_options, names.map(describe).collect::<Result<_, rocksdb::Error>>()?)?;
         Ok(Self {
             db: Arc::new(db),
             durability: options.durability,
             recent_bytes_max,
+            small_disk: options.small_disk,
             damage_listener: Arc::default(),
         })
     }
@@ -217,7 +227,7 @@ impl Engine {
         let files = self.db.live_files()?;
         let has_backlog = |name: &str| {
             files.iter().filter(|file| file.level == 0 && file.column_family_name == name).count()
-                >= L0_FILES_MAX
+                >= l0_trigger(name, self.small_disk) + L0_BACKLOG_MAX
         };
         Ok(FAMILIES.into_iter().any(has_backlog))
     }
@@ -234,7 +244,11 @@ impl Engine {
     }
 }
 
-fn family_options(name: &str, cache: &Cache, small_disk: bool) -> rocksdb::Options {
+fn l0_trigger(name: &str, small_disk: bool) -> usize {
+    if name == CAS && !small_disk { RECORDS_L0_TRIGGER } else { L0_TRIGGER }
+}
+
+fn family_options(name: &str, cache: &Cache, small_disk: bool) -> Result<rocksdb::Options, rocksdb::Error> {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     blocks.set_block_size(BLOCK_BYTES);
@@ -255,6 +269,7 @@ fn family_options(name: &str, cache: &Cache, small_disk: bool) -> rocksdb::Optio
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     let mut options = rocksdb::Options::default();
     if name == CAS {
+        options = options.get_options_from_string(INSERT_HINT)?;
         // A lookup of the newest version knows only the record's key prefix, so build the filters on
         // prefixes.
         options.set_prefix_extractor(SliceTransform::create(
@@ -265,18 +280,24 @@ fn family_options(name: &str, cache: &Cache, small_disk: bool) -> rocksdb::Optio
         blocks.set_whole_key_filtering(false);
         options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
         blocks.set_block_size(RECORD_BLOCK_BYTES);
-        blocks.set_index_block_restart_interval(INDEX_RESTART_INTERVAL);
+    }
+    if name == IDS {
+        // Nearly every id is new, so its lookup need not search the memtables.
+        options.set_memtable_whole_key_filtering(true);
+        options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
     }
     options.set_block_based_table_factory(&blocks);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_write_buffer_size(MEMTABLE_BYTES);
+    let l0_trigger = i32::try_from(l0_trigger(name, small_disk)).unwrap_or(i32::MAX);
+    options.set_level_zero_file_num_compaction_trigger(l0_trigger);
     if small_disk {
         // After a compaction fills the disk, RocksDB compacts nothing until the whole compaction fits.
         options.set_target_file_size_base(SMALL_FILE_BYTES);
         options.set_max_bytes_for_level_base(4 * SMALL_FILE_BYTES);
         options.set_max_compaction_bytes(8 * SMALL_FILE_BYTES);
     }
-    options
+    Ok(options)
 }
 
 #[cfg(test)]
@@ -311,7 +332,7 @@ mod tests {
             let mut blocks = BlockBasedOptions::default();
             blocks.set_bloom_filter(BLOOM_BITS, false);
             blocks.set_whole_key_filtering(name != CAS);
-            let mut options = family_options(name, &Cache::new_lru_cache(0), false);
+            let mut options = family_options(name, &Cache::new_lru_cache(0), false).unwrap();
             options.set_block_based_table_factory(&blocks);
             ColumnFamilyDescriptor::new(name, options)
         });

@@ -1,10 +1,17 @@
-//! Loads the blocks that a batch of commands will read, in parallel.
+//! Makes the lookups of a batch of commands ahead of it, in parallel.
 //!
-//! `apply` looks up one record after the other, so with a cold cache it would wait for the disk once per key.
-//! Prefetching only fills the block cache, and changes no result.
+//! `apply` looks up one record after the other. With a cold cache it would wait for the disk once per key, or
+//! keep one core busy with finding and decompressing blocks. Prefetching changes no result.
+//!
+//! The records are read under the writer lock and handed to the next batch only, so none can be outdated. Other
+//! rows just reach the block cache.
 
 use std::{
-    sync::atomic::{AtomicUsize, Ordering},
+    num::NonZero,
+    sync::{
+        LazyLock, Mutex, PoisonError,
+        atomic::{AtomicUsize, Ordering},
+    },
     thread,
     time::Duration,
 };
@@ -14,20 +21,27 @@ use flaredb_proto::v1::{FlareRequest, flare_request::Command};
 use prost::Message as _;
 
 use crate::{
-    DiskTimer, EngineError, Entry, NamespaceId, Region,
+    DiskTimer, Engine, EngineError, Entry, NamespaceId, Region,
     engine::{IDS, RAW},
     fingerprint::Fingerprint,
     keys,
-    versions::VersionReader,
+    recent::NewestRow,
+    versions::{Version, VersionReader},
 };
 
-const THREADS_MAX: usize = 32;
-/// The blocks of more lookups might leave the cache before `apply` needs them.
+/// The number of threads that wait for a slow disk.
+const DISK_THREADS_MAX: usize = 32;
+/// Otherwise, one core is used for this many lookups, which take much longer than starting a thread.
+const LOOKUPS_PER_CORE: usize = 24;
+const CORES_MAX: usize = 4;
+/// Bounds the time for which the writer lock is held, and the memory of the results.
 const LOOKUPS_MAX: usize = 4096;
 /// How many lookups test whether the disk is slow.
 const PROBES: usize = 32;
-/// Probes that wait this long for the disk justify the cost of threads.
+/// Probes that wait this long for the disk justify the cost of more threads.
 const SLOW_PROBES: Duration = Duration::from_millis(2);
+
+static CORES: LazyLock<usize> = LazyLock::new(|| thread::available_parallelism().map_or(1, NonZero::get));
 
 enum Lookup {
     /// A Strong record, by its user key.
@@ -36,8 +50,17 @@ enum Lookup {
     Row(&'static str, Vec<u8>),
 }
 
+/// Lookups that several threads take in turn.
+struct Queue<'a> {
+    engine: &'a Engine,
+    lookups: Vec<Lookup>,
+    next: AtomicUsize,
+    results: Mutex<Vec<(Fingerprint, Option<NewestRow>)>>,
+}
+
 impl Region {
-    /// Prepares [`Region::apply`] of the same entries. It starts threads only if the disk is slow.
+    /// Prepares [`Region::apply`] of the same entries. It starts threads only for many lookups, or
+    /// if the disk is slow.
     pub fn prefetch(&self, entries: &[Entry<'_>]) {
         let mut lookups = Vec::new();
         for command in entries.iter().filter_map(|entry| entry.command) {
@@ -62,33 +85,58 @@ impl Region {
             }
             Lookup::Row(..) => true,
         });
-        let next = AtomicUsize::new(0);
-        // An error is left for `apply` to meet and report.
-        let load_next = || {
-            let lookup = lookups.get(next.fetch_add(1, Ordering::Relaxed));
-            lookup.is_some_and(|lookup| self.load_one(lookup).is_ok())
-        };
-        let timer = DiskTimer::start();
-        let is_slow = (0..PROBES).any(|_| load_next() && timer.has_waited(SLOW_PROBES, 1));
-        if is_slow {
-            let remaining = lookups.len().saturating_sub(next.load(Ordering::Relaxed));
-            thread::scope(|scope| {
-                for _ in 0..remaining.min(THREADS_MAX) {
-                    // Without the thread, `apply` reads the blocks itself.
-                    drop(thread::Builder::new().spawn_scoped(scope, || while load_next() {}));
+        let mut recent_writes = self.lock_writer();
+        let queue =
+            Queue { engine: self.engine(), lookups, next: AtomicUsize::new(0), results: Mutex::default() };
+        thread::scope(|scope| {
+            let start_threads = |count: usize| {
+                for _ in 0..count {
+                    // Without the thread, the others take its lookups.
+                    drop(thread::Builder::new().spawn_scoped(scope, || queue.drain(None)));
                 }
-            });
-        }
+            };
+            let cores = (queue.lookups.len() / LOOKUPS_PER_CORE).min(*CORES).min(CORES_MAX);
+            start_threads(cores.saturating_sub(1));
+            let timer = DiskTimer::start();
+            let mut reader = None;
+            if (0..PROBES).any(|_| queue.load_next(&mut reader) && timer.has_waited(SLOW_PROBES, 1)) {
+                start_threads(queue.remaining().min(DISK_THREADS_MAX));
+            }
+            queue.drain(reader);
+        });
+        let results = queue.results.into_inner().unwrap_or_else(PoisonError::into_inner);
+        recent_writes.prefetched = results.into_iter().collect();
+    }
+}
+
+impl<'a> Queue<'a> {
+    fn remaining(&self) -> usize {
+        self.lookups.len().saturating_sub(self.next.load(Ordering::Relaxed))
     }
 
-    fn load_one(&self, lookup: &Lookup) -> Result<(), EngineError> {
-        let engine = self.engine();
+    fn drain(&self, mut reader: Option<VersionReader<'a>>) {
+        while self.load_next(&mut reader) {}
+    }
+
+    /// Returns false if no lookup is left, or if it failed. An error is left for `apply` to meet and report.
+    fn load_next(&self, reader: &mut Option<VersionReader<'a>>) -> bool {
+        let lookup = self.lookups.get(self.next.fetch_add(1, Ordering::Relaxed));
+        lookup.is_some_and(|lookup| self.load(lookup, reader).is_ok())
+    }
+
+    fn load(&self, lookup: &Lookup, reader: &mut Option<VersionReader<'a>>) -> Result<(), EngineError> {
         match lookup {
             Lookup::Record(namespace, key) => {
-                VersionReader::open(engine)?.newest(&keys::versions_start(*namespace, key))?;
+                let reader = match reader {
+                    Some(reader) => reader,
+                    slot => slot.insert(VersionReader::open(self.engine)?),
+                };
+                let row = reader.newest(&keys::versions_start(*namespace, key))?.map(Version::summary);
+                let result = (Fingerprint::new(*namespace, key), row);
+                self.results.lock().unwrap_or_else(PoisonError::into_inner).push(result);
             }
             Lookup::Row(family, key) => {
-                engine.db.get_pinned_cf(engine.family(family)?, key)?;
+                self.engine.db.get_pinned_cf(self.engine.family(family)?, key)?;
             }
         }
         Ok(())

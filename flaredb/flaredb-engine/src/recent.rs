@@ -130,6 +130,12 @@ impl VersionCache {
     }
 }
 
+/// The newest stored row of a record: its version, and the record unless the row is a tombstone.
+pub(crate) type NewestRow = (u64, Option<Current>);
+
+/// The results of lookups that were made ahead of a batch. `None` means that the record has no row.
+pub(crate) type Prefetched = HashMap<Fingerprint, Option<NewestRow>, RandomState>;
+
 /// A region's caches of recent writes.
 #[derive(Debug)]
 pub(crate) struct RecentWrites {
@@ -137,6 +143,8 @@ pub(crate) struct RecentWrites {
     /// Rows of Eventual records.
     raw: GenerationalCache<Vec<u8>, Bytes>,
     bytes_max: usize,
+    /// Valid only until the next write, so each batch takes all of it.
+    pub(crate) prefetched: Prefetched,
 }
 
 impl RecentWrites {
@@ -147,6 +155,7 @@ impl RecentWrites {
             strong: Arc::new(VersionCache::new(bytes_max)),
             raw: GenerationalCache::new(bytes_max / 2),
             bytes_max,
+            prefetched: Prefetched::default(),
         }
     }
 
@@ -168,6 +177,7 @@ impl RecentWrites {
         self.strong.clear();
         self.strong.set_capacity(self.bytes_max);
         self.raw.clear();
+        self.prefetched = Prefetched::default();
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, Mutex, PoisonError, RwLock,
+        Arc, Mutex, MutexGuard, PoisonError, RwLock,
         atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering},
     },
 };
@@ -71,6 +71,8 @@ struct Inner {
     version_cache: Arc<VersionCache>,
     /// The size of the rest of that cache. Metrics must not wait for the writer, which may wait for the disk.
     raw_cache_bytes: AtomicUsize,
+    /// See [`Region::cold_records`].
+    cold_records: AtomicU64,
     /// Serializes writers and holds the recent-writes cache.
     writer: Mutex<RecentWrites>,
     gaps: Gaps,
@@ -158,6 +160,7 @@ impl Region {
             installs: AtomicU64::new(0),
             version_cache: Arc::clone(&recent_writes.strong),
             raw_cache_bytes: AtomicUsize::new(0),
+            cold_records: AtomicU64::new(0),
             writer: Mutex::new(recent_writes),
             gaps: Gaps::default(),
             subscriptions: Arc::default(),
@@ -200,7 +203,7 @@ impl Region {
         applied: Applied,
         mut apply: impl FnMut(&mut Transaction<'_>, u64, &Bytes) -> Result<T, EngineError>,
     ) -> Result<Vec<Option<T>>, EngineError> {
-        let mut recent_writes = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent_writes = self.lock_writer();
         let applied_index = self.applied().index;
         if applied.index < applied_index {
             return Ok(entries.iter().map(|_| None).collect());
@@ -225,6 +228,7 @@ impl Region {
         let committed = transaction.batch.commit(key_for, applied_row(self.0.id, &applied))?;
         *self.0.table.write().unwrap_or_else(PoisonError::into_inner) = committed.table.clone();
         self.0.raw_cache_bytes.store(committed.raw_cache_bytes, Ordering::Relaxed);
+        self.0.cold_records.store(committed.cold_records, Ordering::Relaxed);
         self.0.format.store(format, Ordering::Release);
         if self.0.engine.durability == Durability::Synced {
             self.0.flushed.store(applied.index, Ordering::Release);
@@ -269,7 +273,7 @@ impl Region {
         // Read the index first, because entries applied during the flush may not be included. The writer lock
         // ensures that the index covers everything a snapshot can already see: the writer writes to RocksDB,
         // updates the index, and only then unlocks.
-        let writer = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let writer = self.lock_writer();
         let index = self.applied().index;
         drop(writer);
         self.0.engine.flush()?;
@@ -343,6 +347,12 @@ impl Region {
         u64::try_from(bytes).unwrap_or(u64::MAX)
     }
 
+    /// The number of stored records that the last batch needed and the recent-writes cache did not have. Many
+    /// of them suggest that the next batch should be [prefetched](Region::prefetch).
+    pub fn cold_records(&self) -> u64 {
+        self.0.cold_records.load(Ordering::Relaxed)
+    }
+
     /// A counter that changes with each snapshot installation. Callers must then discard anything cached from
     /// the state.
     pub fn installs(&self) -> u64 {
@@ -386,6 +396,11 @@ impl Region {
 
     pub(crate) fn engine(&self) -> &Engine {
         &self.0.engine
+    }
+
+    /// Keeps other writers out, and gives access to the recent-writes cache.
+    pub(crate) fn lock_writer(&self) -> MutexGuard<'_, RecentWrites> {
+        self.0.writer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn version_cache(&self) -> &VersionCache {
@@ -433,7 +448,7 @@ impl Region {
         let table = read_table(&self.0.engine, self.0.id)?;
         let applied = read_applied(&self.0.engine, self.0.id)?;
         self.0.format.store(format::read(&self.0.engine, self.0.id)?, Ordering::Release);
-        let mut recent_writes = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent_writes = self.lock_writer();
         recent_writes.clear();
         self.0.raw_cache_bytes.store(0, Ordering::Relaxed);
         self.0.gaps.clear();

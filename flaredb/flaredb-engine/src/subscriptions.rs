@@ -34,6 +34,8 @@ pub(crate) struct Subscriptions(Mutex<State>);
 struct State {
     namespaces: BTreeMap<NamespaceId, Subscribers>,
     last_id: u64,
+    /// Whether the last write concerned a subscriber.
+    has_woken: bool,
 }
 
 /// The subscriptions of one namespace, by prefix and id.
@@ -91,6 +93,11 @@ impl Region {
         drop(state);
         PrefixSubscription { subscriptions, namespace, prefix, id }
     }
+
+    /// Whether the last applied batch concerned a subscription.
+    pub fn has_woken_subscribers(&self) -> bool {
+        self.subscriptions().lock().has_woken
+    }
 }
 
 impl PrefixSubscription {
@@ -133,19 +140,22 @@ impl Subscriptions {
     /// events, and `table` is the state after the write.
     pub(crate) fn publish(&self, keys: &[ChangedKey], rewritten: &BTreeSet<NamespaceId>, table: &Table) {
         let mut state = self.lock();
+        let mut has_woken = false;
         for keys in keys.chunk_by(|left, right| left.namespace == right.namespace) {
             let namespace = keys[0].namespace;
             if let Some(subscribers) = state.namespaces.get_mut(&namespace)
                 && !rewritten.contains(&namespace)
             {
-                subscribers.publish_keys(keys);
+                has_woken |= subscribers.publish_keys(keys);
             }
         }
         for namespace in rewritten {
             if let Some(subscribers) = state.namespaces.get_mut(namespace) {
                 subscribers.publish_to_all(table.get(*namespace).map(|info| info.revision));
+                has_woken = true;
             }
         }
+        state.has_woken = has_woken;
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -154,7 +164,8 @@ impl Subscriptions {
 }
 
 impl Subscribers {
-    fn publish_keys(&mut self, keys: &[ChangedKey]) {
+    /// Returns whether a subscriber was woken.
+    fn publish_keys(&mut self, keys: &[ChangedKey]) -> bool {
         // Collect by prefix first, so that each subscriber is woken once.
         let mut matches: BTreeMap<&[u8], (u64, u64)> = BTreeMap::new();
         for changed in keys {
@@ -163,11 +174,12 @@ impl Subscribers {
             });
             self.revision = self.revision.max(changed.revision);
         }
-        for (prefix, (first, last)) in matches {
+        for (&prefix, &(first, last)) in &matches {
             for subscriber in self.by_prefix.get_mut(prefix).into_iter().flat_map(BTreeMap::values_mut) {
                 subscriber.add_unread(first, last);
             }
         }
+        !matches.is_empty()
     }
 
     /// Marks everything after the last published revision as unread. `revision` is `None` if the namespace is

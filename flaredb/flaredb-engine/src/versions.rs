@@ -6,7 +6,13 @@
 use bytes::Bytes;
 use rocksdb::{DBRawIterator, ReadOptions, Snapshot};
 
-use crate::{Engine, EngineError, NamespaceId, cache_only::lookup_options, engine::CAS, keys};
+use crate::{
+    Engine, EngineError, NamespaceId,
+    cache_only::lookup_options,
+    engine::CAS,
+    keys,
+    recent::{Current, NewestRow},
+};
 
 /// One version of a record.
 #[derive(Debug, Clone, Copy)]
@@ -15,6 +21,12 @@ pub(crate) struct Version<'a> {
     pub(crate) number: u64,
     /// `None` for a tombstone.
     pub(crate) value: Option<&'a [u8]>,
+}
+
+impl Version<'_> {
+    pub(crate) fn summary(self) -> NewestRow {
+        (self.number, self.value.map(|value| Current::new(self.number, value)))
+    }
 }
 
 /// Looks up the newest versions of records in a consistent view of RocksDB.

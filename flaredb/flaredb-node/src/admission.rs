@@ -148,14 +148,15 @@ pub(crate) struct Share {
     kib: AtomicU64,
 }
 
-/// Counts a write in its namespace's [`Share`].
+/// Counts writes in their namespace's [`Share`].
 #[derive(Debug)]
 struct ShareUse<'a> {
     share: &'a Share,
+    writes: u64,
     kib: u64,
 }
 
-/// The permits held by an in-flight write.
+/// The permits held by an in-flight write, or by a group of them.
 #[derive(Debug)]
 pub(crate) struct WritePermit<'a> {
     _memory: SemaphorePermit<'a>,
@@ -205,19 +206,40 @@ impl WriteAdmission {
         metrics: &Metrics,
     ) -> Result<WritePermit<'a>, Busy> {
         let kib = to_kib(bytes);
-        let share_use = ShareUse::new(share, kib.into());
+        let share_use = ShareUse::new(share, 1, kib.into());
         let is_within = |used: &AtomicU64, of: &Admission| {
             used.load(Ordering::Relaxed) <= u64::from(of.limit.div_ceil(LIGHT_DIVISOR))
         };
         let is_light = is_within(&share.writes, &self.in_flight) && is_within(&share.kib, &self.kib);
         let permit = self.acquire_limits(kib, is_light, metrics).await?;
-        // Two of the largest writes fit, so that one is replicated while the other is applied.
-        let weight = kib.clamp(WINDOW_WEIGHT_MIN_KIB, WINDOW_KIB / 2);
+        let weight = window_weight(kib);
         let window = match share.window.try_acquire_weighted(weight) {
             Ok(window) => window,
             Err(_full) => share.window.wait(weight, WINDOW_TIMEOUT, metrics).await?,
         };
         Ok(WritePermit { _share: Some((share_use, window)), ..permit })
+    }
+
+    /// Admits writes of these sizes to one namespace, if all fit without waiting and without the reserve. They
+    /// count as they would one by one.
+    pub(crate) fn try_acquire_group<'a>(
+        &'a self,
+        share: &'a Share,
+        sizes: impl Iterator<Item = usize>,
+    ) -> Option<WritePermit<'a>> {
+        let mut writes = 0_u32;
+        let mut kib = 0_u32;
+        let mut weight = 0_u32;
+        for write_kib in sizes.map(to_kib) {
+            writes = writes.checked_add(1)?;
+            kib = kib.checked_add(write_kib)?;
+            weight = weight.checked_add(window_weight(write_kib))?;
+        }
+        let window = share.window.semaphore.try_acquire_many(weight).ok()?;
+        let memory = self.kib.semaphore.try_acquire_many(kib).ok()?;
+        let slots = self.in_flight.semaphore.try_acquire_many(writes).ok()?;
+        let share_use = ShareUse::new(share, writes.into(), kib.into());
+        Some(WritePermit { _memory: memory, _slot: slots, _share: Some((share_use, window)) })
     }
 
     async fn acquire_limits(
@@ -236,18 +258,23 @@ impl WriteAdmission {
 }
 
 impl<'a> ShareUse<'a> {
-    fn new(share: &'a Share, kib: u64) -> Self {
-        share.writes.fetch_add(1, Ordering::Relaxed);
+    fn new(share: &'a Share, writes: u64, kib: u64) -> Self {
+        share.writes.fetch_add(writes, Ordering::Relaxed);
         share.kib.fetch_add(kib, Ordering::Relaxed);
-        Self { share, kib }
+        Self { share, writes, kib }
     }
 }
 
 impl Drop for ShareUse<'_> {
     fn drop(&mut self) {
-        self.share.writes.fetch_sub(1, Ordering::Relaxed);
+        self.share.writes.fetch_sub(self.writes, Ordering::Relaxed);
         self.share.kib.fetch_sub(self.kib, Ordering::Relaxed);
     }
+}
+
+/// Two of the largest writes fit a window, so that one is replicated while the other is applied.
+fn window_weight(kib: u32) -> u32 {
+    kib.clamp(WINDOW_WEIGHT_MIN_KIB, WINDOW_KIB / 2)
 }
 
 fn to_kib(bytes: usize) -> u32 {
@@ -320,6 +347,25 @@ mod tests {
             assert_eq!(proposed.len(), proposed_max, "bulk writes ahead in the log");
             assert!(small_writes.is_some(), "beside writes of {bulk_bytes} bytes");
         }
+    }
+
+    #[tokio::test]
+    async fn groups_share_the_window_and_never_pass_queued_writes() {
+        let writes = writes(4_096, 3_600_000, 64 << 20);
+        let metrics = Metrics::default();
+        let bulk = writes.share(NamespaceId(1));
+        let group = || writes.try_acquire_group(&bulk, [300; 64].into_iter());
+        let mut groups: Vec<_> = std::iter::from_fn(group).collect();
+        assert_eq!(groups.len() * 64, 1_024, "as many writes as fit one by one");
+        let mut queued = Box::pin(writes.acquire_for(&bulk, 1 << 20, &metrics));
+        assert!(queued.as_mut().now_or_never().is_none());
+
+        groups.pop();
+        assert!(group().is_none());
+
+        groups.clear();
+        drop(queued.await.unwrap());
+        assert_eq!((writes.in_flight.in_flight(), bulk.writes.load(Ordering::Relaxed)), (0, 0));
     }
 
     #[tokio::test]

@@ -215,6 +215,9 @@ impl Host {
             Err(error) => return Err(self.handle_start_failure(error.into()).await),
         };
         self.quarantine.repair().files().unpin_tables();
+        if self.claim.is_new_cluster() {
+            group.declare_new();
+        }
         let proposals = Proposals {
             group: group.clone(),
             writes: WriteAdmission::new(limits),

@@ -24,6 +24,8 @@ use crate::repair::files::remove_if_present;
 pub(crate) const FILE: &str = "identity.json";
 /// Replaces [`FILE`] if that is damaged. It is removed before the label changes, so it is never older.
 const COPY: &str = "identity.copy";
+/// The creator of a cluster may put this file into an empty data directory. The first start removes it.
+const NEW_CLUSTER: &str = "new-cluster";
 /// An upper bound on the size of an encoded label.
 const LABEL_BYTES_MAX: usize = 1 << 10;
 
@@ -66,6 +68,7 @@ pub struct Claim {
     dir: PathBuf,
     service: &'static str,
     is_new: bool,
+    is_new_cluster: bool,
     label: Mutex<Label>,
 }
 
@@ -147,6 +150,8 @@ impl Identity {
         result.map_err(|source| io_error(dir, source))?;
         let stored = self.read_label(dir)?;
         let is_new = stored.is_none();
+        // A release that ignores the marker leaves it behind, and the cluster may have grown since.
+        let is_new_cluster = take_new_cluster_marker(dir)? && is_new;
         let label = stored.unwrap_or_else(|| self.label());
         if is_new {
             label.write(dir).map_err(|source| io_error(&path, source))?;
@@ -159,7 +164,13 @@ impl Identity {
         {
             tracing::warn!(%error, "no space is reserved for a format upgrade");
         }
-        Ok(Claim { dir: dir.to_owned(), service: self.service, is_new, label: Mutex::new(label) })
+        Ok(Claim {
+            dir: dir.to_owned(),
+            service: self.service,
+            is_new,
+            is_new_cluster,
+            label: Mutex::new(label),
+        })
     }
 
     /// Checks that the directory is unclaimed or usable by this node, without writing to it.
@@ -230,6 +241,11 @@ impl Claim {
         self.is_new
     }
 
+    /// Whether the directory's creator has declared that the cluster never ran. That holds for one start.
+    pub(crate) fn is_new_cluster(&self) -> bool {
+        self.is_new_cluster
+    }
+
     /// Rejects another service's data if the label is too old to name a service. `owns_state` is the state
     /// machine's judgement of the data.
     pub(crate) fn verify_service(&self, owns_state: bool) -> Result<(), ClaimError> {
@@ -285,6 +301,16 @@ impl Label {
     }
 }
 
+/// Removes the marker durably, and returns whether it existed.
+fn take_new_cluster_marker(dir: &Path) -> Result<bool, ClaimError> {
+    let path = dir.join(NEW_CLUSTER);
+    if !path.exists() {
+        return Ok(false);
+    }
+    let result = remove_if_present(&path).and_then(|existed| File::open(dir)?.sync_all().map(|()| existed));
+    result.map_err(|source| io_error(&path, source))
+}
+
 fn foreign_service(dir: &Path, found: &str, service: &str) -> ClaimError {
     ClaimError::ForeignService { path: dir.to_owned(), found: found.to_owned(), service: service.to_owned() }
 }
@@ -311,6 +337,20 @@ mod tests {
 
     fn identity(node_id: u64, cluster: &str) -> Identity {
         Identity { service: "flaredb", node_id, cluster: cluster.to_owned() }
+    }
+
+    #[test]
+    fn new_cluster_marker_counts_only_at_the_first_start() {
+        let dir = tempfile::tempdir().unwrap();
+        let marker = dir.path().join(NEW_CLUSTER);
+        for is_first_start in [true, false] {
+            fs::write(&marker, "").unwrap();
+
+            let claim = identity(1, "photon").claim(dir.path()).unwrap();
+
+            assert_eq!(claim.is_new_cluster(), is_first_start);
+            assert!(!marker.exists());
+        }
     }
 
     #[test]

@@ -62,14 +62,16 @@ impl Default for Metrics {
 #[derive(Debug)]
 pub struct GaugeGuard {
     gauge: Gauge,
+    count: u32,
     timer: Option<(Histogram, Instant)>,
 }
 
 impl Drop for GaugeGuard {
     fn drop(&mut self) {
-        self.gauge.dec();
+        self.gauge.dec_by(self.count.into());
         if let Some((histogram, start)) = &self.timer {
-            histogram.observe(start.elapsed().as_secs_f64());
+            let seconds = start.elapsed().as_secs_f64();
+            (0..self.count).for_each(|_| histogram.observe(seconds));
         }
     }
 }
@@ -140,7 +142,7 @@ impl Metrics {
 
     /// Counts a queued write until the guard is dropped.
     pub fn waiting(&self) -> GaugeGuard {
-        track(&self.proposals_waiting, None)
+        track(&self.proposals_waiting, 1, None)
     }
 
     /// Counts a write rejected by admission control.
@@ -155,19 +157,24 @@ impl Metrics {
 
     /// Counts and times one proposal until the guard is dropped.
     pub fn proposal(&self) -> GaugeGuard {
+        self.proposal_group(1)
+    }
+
+    /// Like [`Metrics::proposal`], for `count` proposals.
+    pub(crate) fn proposal_group(&self, count: u32) -> GaugeGuard {
         let timer = Some((self.proposal_seconds.clone(), Instant::now()));
-        track(&self.proposals_in_flight, timer)
+        track(&self.proposals_in_flight, count, timer)
     }
 
     /// Counts one open watch until the guard is dropped.
     pub fn watcher(&self) -> GaugeGuard {
-        track(&self.watchers, None)
+        track(&self.watchers, 1, None)
     }
 }
 
-fn track(gauge: &Gauge, timer: Option<(Histogram, Instant)>) -> GaugeGuard {
-    gauge.inc();
-    GaugeGuard { gauge: gauge.clone(), timer }
+fn track(gauge: &Gauge, count: u32, timer: Option<(Histogram, Instant)>) -> GaugeGuard {
+    gauge.inc_by(count.into());
+    GaugeGuard { gauge: gauge.clone(), count, timer }
 }
 
 /// Collects the database's memory usage by component.

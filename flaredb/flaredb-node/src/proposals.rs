@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flaredb_engine::NamespaceId;
-use flaredb_raft::{Group, ProposeError};
+use flaredb_raft::{CommandGroup, Group, ProposeError};
 
 use crate::{
     admission::{Busy, Share, WriteAdmission, WritePermit},
@@ -95,6 +95,26 @@ impl Proposals {
         let share = self.writes.share(namespace);
         let _in_flight = self.admit(Some(&share), frees_space, bytes).await?;
         Ok(self.group.propose_anywhere(encode()).await?)
+    }
+
+    /// Like [`Proposals::propose_for`] for each command, with one admission and one wait. Returns their results in
+    /// order.
+    ///
+    /// Returns `None`, and proposes nothing, if any of them would have to wait or be rejected. The caller then
+    /// proposes them one by one.
+    pub async fn try_propose_group(
+        &self,
+        namespace: NamespaceId,
+        commands: CommandGroup,
+    ) -> Option<Vec<Result<Bytes, ProposeError>>> {
+        if self.quarantine.is_active() || self.free_space.admit(false).is_err() {
+            return None;
+        }
+        let count = commands.sizes().len();
+        let share = self.writes.share(namespace);
+        let _permit = self.writes.try_acquire_group(&share, commands.sizes())?;
+        let _in_flight = self.metrics.proposal_group(u32::try_from(count).ok()?);
+        Some(self.group.propose_group(commands).await.unwrap_or_else(|error| vec![Err(error); count]))
     }
 
     async fn admit<'a>(

@@ -51,6 +51,11 @@ pub trait Commands: std::fmt::Debug + Send + Sync + 'static {
         false
     }
 
+    /// See [`StateMachine::is_watched`].
+    fn is_watched(&self) -> bool {
+        true
+    }
+
     /// Whether an encoded command is small and frees space, so that it is admitted on a full disk.
     fn makes_room(&self, _command: &[u8]) -> bool {
         false
@@ -92,7 +97,8 @@ impl<C: Commands> StateMachine for Replica<C> {
         let entries: Vec<Entry<'_>> = commands.iter().map(to_engine).collect();
         let applied = from_host(applied);
         let apply = || self.room.retry_while_full(|| self.commands.apply(&entries, applied.clone()));
-        let mut responses = with_prefetch(&entries, || self.commands.prefetch(&entries), apply)?;
+        let mut responses =
+            with_prefetch(self.commands.state(), &entries, || self.commands.prefetch(&entries), apply)?;
         if let (Some(last), Some(response)) = (commands.last(), responses.last_mut())
             && audit::is_audit(&last.command)
         {
@@ -100,6 +106,10 @@ impl<C: Commands> StateMachine for Replica<C> {
             *response = FlareResponse { outcome: Some(Outcome::Done(last.index)) }.encode_to_vec().into();
         }
         Ok(responses)
+    }
+
+    fn is_watched(&self) -> bool {
+        self.commands.is_watched()
     }
 
     fn admit(&self, command: &[u8]) -> Result<(), ProposeError> {

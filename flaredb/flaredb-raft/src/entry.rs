@@ -40,12 +40,40 @@ impl Command {
     }
 }
 
+/// Commands that are proposed together. Each becomes an entry of its own.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct CommandGroup(pub(crate) Vec<Command>);
+
+impl CommandGroup {
+    /// Encodes the messages directly into their log records, which share one allocation.
+    pub fn encode(messages: &[impl prost::Message]) -> Self {
+        let bytes = messages.iter().map(|message| HEADER_BYTES + message.encoded_len()).sum();
+        let mut buffer = BytesMut::with_capacity(bytes);
+        let encode = |message| {
+            put_empty_header(&mut buffer, Kind::Command);
+            prost::Message::encode_raw(message, &mut buffer);
+            Command(buffer.split())
+        };
+        Self(messages.iter().map(encode).collect())
+    }
+
+    /// The size of each command.
+    pub fn sizes(&self) -> impl ExactSizeIterator<Item = usize> {
+        self.0.iter().map(|command| command.0.len() - HEADER_BYTES)
+    }
+}
+
 fn new_record(kind: Kind, body: &[u8]) -> BytesMut {
     let mut record = BytesMut::with_capacity(HEADER_BYTES + body.len());
-    record.put_bytes(0, KIND_OFFSET);
-    record.put_u8(kind as u8);
+    put_empty_header(&mut record, kind);
     record.put_slice(body);
     record
+}
+
+fn put_empty_header(record: &mut BytesMut, kind: Kind) {
+    record.put_bytes(0, KIND_OFFSET);
+    record.put_u8(kind as u8);
 }
 
 impl fmt::Debug for Command {

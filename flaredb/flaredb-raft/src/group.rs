@@ -38,7 +38,7 @@ use self::{candidacy::Candidacy, damaged_state::StateCondition, empty_replica::E
 use crate::{
     config::Timing,
     damage::RaftDir,
-    entry::COMMAND_BYTES_MAX,
+    entry::{COMMAND_BYTES_MAX, CommandGroup},
     error::{ProposeError, ReadError},
     fatal::FatalHook,
     log::{region::RegionLog, store::LogStore},
@@ -167,8 +167,32 @@ impl Group {
     /// After [`ProposeError::Indeterminate`] or [`ProposeError::Stopped`] the command may take effect. After
     /// any other error it does not.
     pub async fn propose(&self, command: Bytes) -> Result<Bytes, ProposeError> {
-        if command.len() > COMMAND_BYTES_MAX {
-            return Err(ProposeError::TooLarge { bytes: command.len(), bytes_max: COMMAND_BYTES_MAX });
+        self.check_proposal(command.len())?;
+        self.0.metrics.proposals.inc();
+        if planted::has(Bug::RetryProposal) {
+            return self.propose_with_unsafe_retry(&command).await;
+        }
+        self.0.propose(&command).await
+    }
+
+    /// Like [`Group::propose`] for each command, with one wait for all of them. Returns their outcomes in
+    /// order. The group is not atomic: after a leader change, only its first commands may take effect.
+    ///
+    /// # Errors
+    /// An error that holds for every command.
+    pub async fn propose_group(
+        &self,
+        group: CommandGroup,
+    ) -> Result<Vec<Result<Bytes, ProposeError>>, ProposeError> {
+        let Some(largest_bytes) = group.sizes().max() else { return Ok(Vec::new()) };
+        self.check_proposal(largest_bytes)?;
+        self.0.metrics.proposals.inc_by(group.0.len() as u64);
+        self.0.propose_all(group.0).await
+    }
+
+    fn check_proposal(&self, bytes: usize) -> Result<(), ProposeError> {
+        if bytes > COMMAND_BYTES_MAX {
+            return Err(ProposeError::TooLarge { bytes, bytes_max: COMMAND_BYTES_MAX });
         }
         if self.0.state_condition.is_stand_in() {
             return Err(ProposeError::Unavailable);
@@ -176,11 +200,7 @@ impl Group {
         if self.0.log.space().log_waits() {
             return Err(ProposeError::NoSpace);
         }
-        self.0.metrics.proposals.inc();
-        if planted::has(Bug::RetryProposal) {
-            return self.propose_with_unsafe_retry(&command).await;
-        }
-        self.0.propose(&command).await
+        Ok(())
     }
 
     /// Implements the injected bug [`Bug::RetryProposal`], which can apply a command twice.
@@ -221,6 +241,16 @@ impl Group {
     /// Subscribes to this replica's applied index.
     pub fn watch_applied(&self) -> watch::Receiver<u64> {
         self.0.machine.watch_applied()
+    }
+
+    /// Waits until this replica has applied `index`. Unlike a wait on [`Group::watch_applied`], this keeps a
+    /// follower from collecting entries for a few milliseconds before it applies them.
+    ///
+    /// # Errors
+    /// [`ReadError::Stopped`] if this replica has stopped.
+    pub async fn wait_until_applied(&self, index: u64) -> Result<(), ReadError> {
+        let wait = self.0.machine.wait_until_applied(index);
+        self.0.stop.run_until_cancelled(wait).await.ok_or(ReadError::Stopped)
     }
 
     /// Whether this replica believes that it is the leader.

@@ -49,6 +49,7 @@ mod types;
 
 pub use config::{CheckpointConfig, Connector, LogConfig, NodeConfig, Timing};
 pub use damage::{DamagedPart, RaftDir};
+pub use entry::CommandGroup;
 pub use error::{ChangeError, InitializeError, OpenError, ProposeError, ReadError};
 pub use fatal::{FatalError, FatalHook};
 pub use group::{EntrySummary, Group, GroupStatus, Leadership, LogSummary, MemberStatus, Role};

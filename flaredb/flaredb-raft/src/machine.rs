@@ -5,6 +5,7 @@
 //! have been flushed, because openraft purges the log up to it.
 
 mod applier;
+mod deferral;
 pub(crate) mod spool;
 pub(crate) mod stand_in;
 
@@ -12,7 +13,7 @@ use std::{
     io,
     path::Path,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, OnceLock, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -28,6 +29,7 @@ use tokio::sync::{Notify, watch};
 
 use self::{
     applier::Applier,
+    deferral::Deferral,
     spool::{Sealed, Spool},
 };
 use crate::{
@@ -35,6 +37,7 @@ use crate::{
     entry::Entry,
     error::ProposeError,
     fatal::{FatalError, FatalHook},
+    log::region::RegionLog,
     metrics::Metrics,
     planted::{self, Bug},
     simulation,
@@ -68,6 +71,9 @@ pub(crate) struct Shared {
     applier: Applier,
     state: Mutex<HostState>,
     applied: watch::Sender<u64>,
+    deferral: Deferral,
+    /// The log and this node's ID. Entries are not deferred before they are set.
+    replica: OnceLock<(Arc<RegionLog>, u64)>,
     /// Bytes of log applied since the last checkpoint.
     unflushed_bytes: AtomicU64,
     checkpoint_bytes: u64,
@@ -109,6 +115,8 @@ impl StateMachineAdapter {
             applier: Applier::start(region_id)?,
             state: Mutex::new(state),
             applied,
+            deferral: Deferral::default(),
+            replica: OnceLock::new(),
             unflushed_bytes: AtomicU64::new(0),
             checkpoint_bytes,
             checkpoint_due: Notify::new(),
@@ -122,6 +130,30 @@ impl StateMachineAdapter {
 impl Shared {
     pub(crate) fn watch_applied(&self) -> watch::Receiver<u64> {
         self.applied.subscribe()
+    }
+
+    /// Waits until `index` is applied.
+    pub(crate) async fn wait_until_applied(&self, index: u64) {
+        if *self.applied.borrow() < index {
+            self.deferral.require(index);
+            // This cannot fail, because `self` owns the sender.
+            drop(self.watch_applied().wait_for(|applied| *applied >= index).await);
+        }
+    }
+
+    /// From now on, node `node_id` may defer the entries of `log` while it follows another leader.
+    pub(crate) fn allow_deferral(&self, log: Arc<RegionLog>, node_id: u64) {
+        self.replica.get_or_init(|| (log, node_id));
+    }
+
+    /// Pauses after an `apply` if no caller waits for the next one; see [`deferral`].
+    async fn pause_if_unobserved(&self) {
+        let Some((log, node_id)) = self.replica.get() else { return };
+        let is_follower = log.vote().is_some_and(|vote| vote.leader_id.node_id != *node_id);
+        if is_follower && !self.inner.is_watched() {
+            let applied = *self.applied.borrow();
+            self.deferral.pause(applied, log.committed_position()).await;
+        }
     }
 
     /// Runs the state machine's admission check on a forwarded command.
@@ -364,6 +396,7 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
             }
             self.0.apply(batch).await?;
         }
+        self.0.pause_if_unobserved().await;
         Ok(())
     }
 

@@ -344,6 +344,7 @@ impl Node {
         let raft =
             Raft::build(config.id, Arc::clone(raft_config), network.clone(), log.clone(), storage.machine);
         let raft = raft.await.map_err(|fatal| fatal.to_string())?;
+        machine.allow_deferral(Arc::clone(&storage.log), config.id);
         let (reads, read_receiver) = read::queue();
         let (proposals, proposal_receiver) = propose::queue();
         let (changes, leadership) = watch::channel(leadership_from_metrics(&raft.metrics().borrow_watched()));
@@ -453,17 +454,24 @@ struct RegionStorage {
     is_stand_in: bool,
 }
 
-/// Periodically removes obsolete log files, and requests checkpoints from the regions that pin the oldest
-/// ones.
+/// Removes obsolete log files periodically and after each purge, so that a busy log reuses its files instead of
+/// creating more. Also requests checkpoints from the regions that pin the oldest ones.
 async fn run_log_gc(engine: Arc<Engine>, regions: Arc<Regions>, stop: CancellationToken, fatal: FatalHook) {
+    let mut next_period = tokio::time::Instant::now() + LOG_GC_INTERVAL;
     loop {
-        tokio::select! {
-            () = tokio::time::sleep(LOG_GC_INTERVAL) => {}
+        let is_periodic = tokio::select! {
+            () = tokio::time::sleep_until(next_period) => true,
+            () = engine.has_garbage.notified() => false,
             () = stop.cancelled() => return,
+        };
+        if is_periodic {
+            next_period = tokio::time::Instant::now() + LOG_GC_INTERVAL;
         }
         let engine = Arc::clone(&engine);
         let result = simulation::blocking(move || engine.collect_garbage()).await;
         match result {
+            // A checkpoint causes a purge, which must not cause the next checkpoint.
+            Ok(Ok(_)) if !is_periodic => {}
             Ok(Ok(region_ids)) => {
                 for replica in region_ids.into_iter().filter_map(|id| regions.get(id)) {
                     replica.machine.checkpoint_due.notify_one();

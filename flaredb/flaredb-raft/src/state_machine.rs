@@ -50,6 +50,13 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
+    /// Whether a client may be waiting to see the next entries on this replica, other than through a read index
+    /// or [`Group::wait_until_applied`](crate::Group::wait_until_applied). If not, a follower applies frequent
+    /// entries a few milliseconds later, in larger batches. Must not block.
+    fn is_watched(&self) -> bool {
+        true
+    }
+
     /// Runs admission checks on a command that another node forwarded to this leader. Local proposals are
     /// checked by this node's own server instead.
     ///

@@ -108,6 +108,13 @@ impl Budget {
         if effect.is_cleanup() || is_update || is_new_setting { Ok(false) } else { Err(error) }
     }
 
+    /// Whether [`Budget::admit`] would admit any write to this namespace, without the reserve.
+    pub(crate) fn admits_any_write(&self, namespace: &NamespaceInfo) -> bool {
+        namespace.project().is_none()
+            && self.free_space.admit(false).is_ok()
+            && self.check_growth(namespace).is_ok()
+    }
+
     /// Whether space is so low that this namespace's old history should be discarded.
     pub(crate) fn is_low_on_space(&self, namespace: &NamespaceInfo) -> bool {
         self.free_space.admit(false).is_err()

@@ -4,9 +4,11 @@
 //! group and then read the replica directly, so that they never queue behind applies. This module holds
 //! per-region state only; node-wide state is in [`crate::node`].
 
+mod write_group;
+
 use std::{collections::BTreeMap, ops::Deref, sync::Arc};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use flaredb_engine::{
     Applied, EngineError, Entry, NamespaceId, NamespaceInfo, REUSED_IDEMPOTENCY_ID, format,
 };
@@ -57,7 +59,12 @@ impl Commands for FlareCommands {
 
     fn apply(&self, entries: &[Entry<'_>], applied: Applied) -> Result<Vec<Bytes>, EngineError> {
         let responses = self.0.apply(entries, applied)?;
-        Ok(responses.iter().map(|response| response.encode_to_vec().into()).collect())
+        let mut buffer = BytesMut::with_capacity(responses.iter().map(Message::encoded_len).sum());
+        let encode = |response: &FlareResponse| {
+            response.encode_raw(&mut buffer);
+            buffer.split().freeze()
+        };
+        Ok(responses.iter().map(encode).collect())
     }
 
     fn prefetch(&self, entries: &[Entry<'_>]) {
@@ -66,6 +73,10 @@ impl Commands for FlareCommands {
 
     fn is_heavy(&self, command: &[u8]) -> bool {
         is_compaction(command)
+    }
+
+    fn is_watched(&self) -> bool {
+        self.0.has_woken_subscribers()
     }
 
     fn makes_room(&self, command: &[u8]) -> bool {
@@ -201,9 +212,7 @@ impl Region {
                 Box::pin(self.proposals.propose_anywhere_for(share, frees_space, bytes, encode)).await?
             }
         };
-        let response =
-            FlareResponse::decode(response).map_err(|error| RequestError::Storage(Box::new(error)))?;
-        response.outcome.ok_or_else(|| unexpected_outcome("a proposal"))
+        decode_outcome(response)
     }
 
     /// Writes to a namespace of the given mode. `command` builds the command from the namespace's current id.
@@ -323,6 +332,11 @@ impl Region {
             Outcome::Namespace(_) => Err(unexpected_outcome("a write")),
         }
     }
+}
+
+fn decode_outcome(response: Bytes) -> Result<Outcome, RequestError> {
+    let response = FlareResponse::decode(response).map_err(|error| RequestError::Storage(Box::new(error)))?;
+    response.outcome.ok_or_else(|| unexpected_outcome("a proposal"))
 }
 
 pub(crate) fn is_refused(outcome: &Outcome, reason: Reason) -> bool {

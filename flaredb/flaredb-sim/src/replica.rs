@@ -76,6 +76,11 @@ impl StateMachine for Replica {
         Ok(responses.iter().map(|response| response.encode_to_vec().into()).collect())
     }
 
+    /// Followers defer their entries, as FlareDB's do without watches.
+    fn is_watched(&self) -> bool {
+        false
+    }
+
     fn flush(&self) -> io::Result<u64> {
         let index = self.state.flush().map_err(to_io_error)?;
         self.durability.record_flush(self.node, index);

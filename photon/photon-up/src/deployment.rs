@@ -70,6 +70,7 @@ impl Deployment {
     }
 
     fn generate_files(&self) -> Result<()> {
+        self.layout.mark_new_clusters().context("a database's directory cannot be created")?;
         for arguments in self.layout.credential_commands() {
             self.binaries.run("photon", &arguments)?;
         }

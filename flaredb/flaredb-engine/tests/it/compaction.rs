@@ -7,7 +7,7 @@ use flaredb_engine::{EventLimits, NamespaceId, NamespaceInfo, ReadError, Span};
 use flaredb_proto::v1::{CompactHistory, flare_request::Command, flare_response::Outcome};
 use rocksdb::perf::{self, PerfContext, PerfMetric, PerfStatsLevel};
 
-use crate::store::{Store, commit, put};
+use crate::store::{Store, commit, open, put};
 
 const NAMESPACE: NamespaceId = NamespaceId(1);
 const LIMITS: EventLimits = EventLimits { revisions_max: 1_000, bytes_max: 1 << 20 };
@@ -67,6 +67,55 @@ fn large_revisions_compact_incrementally_with_correct_reads() {
     assert_eq!(steps, (2 * KEY_COUNT + 1).div_ceil(4_096));
     assert!(!info(&store).is_compacting());
     assert!(snapshot_bytes(&store) < initial_bytes + 200, "compacted rows remain");
+}
+
+/// Long runs of history are deleted as ranges, and short ones row by row.
+#[test]
+fn range_deletes_spare_retained_ids_and_are_repeated_after_a_crash() {
+    const REVISIONS: u64 = 7_000;
+    const WITHOUT_ID: u64 = 5_000;
+    let write = |revision: u64| {
+        let Command::CasCommit(mut write) = commit(&[], &[("key", Some("value"))], "") else {
+            unreachable!()
+        };
+        if revision > WITHOUT_ID {
+            write.idempotency_id = revision.to_string().into();
+        }
+        Command::CasCommit(write)
+    };
+    let filled_store = || {
+        let mut store = Store::strong().in_newest_format();
+        store.apply_all((1..=REVISIONS).map(write).collect());
+        store.region.flush().unwrap();
+        store
+    };
+    let compact_in_steps = |store: &mut Store, step: usize, ids_revision: u64| {
+        for revision in (0..REVISIONS).step_by(step).chain([REVISIONS - 1; 4]) {
+            store.apply(compact(revision, ids_revision.min(revision)));
+        }
+        store.region.state_hash().unwrap()
+    };
+    let mut by_rows = filled_store();
+    let mut by_ranges = filled_store();
+    compact_in_steps(&mut by_ranges, usize::MAX, 0);
+    // The process ends before a flush.
+    let Store { region, dir, .. } = by_ranges;
+    let image = tempfile::tempdir().unwrap();
+    for file in std::fs::read_dir(&dir).unwrap().map(Result::unwrap) {
+        std::fs::copy(file.path(), image.path().join(file.file_name())).unwrap();
+    }
+    drop(region);
+    let region = open(&image);
+    let mut by_ranges = Store::from_region(image, region);
+    assert_eq!(info(&by_ranges).oldest_revision, 1);
+
+    assert_eq!(compact_in_steps(&mut by_ranges, usize::MAX, 0), compact_in_steps(&mut by_rows, 400, 0));
+    assert_eq!(by_ranges.apply(write(WITHOUT_ID + 1)), Outcome::Done(WITHOUT_ID + 1), "the id is retained");
+    assert_eq!(by_ranges.region.events(NAMESPACE, b"", REVISIONS, LIMITS).unwrap().revisions.len(), 1);
+
+    let hash = compact_in_steps(&mut by_ranges, usize::MAX, REVISIONS);
+    assert_eq!(hash, compact_in_steps(&mut by_rows, 400, REVISIONS));
+    assert!(snapshot_bytes(&by_ranges) < 1_000, "compacted rows remain");
 }
 
 #[test]

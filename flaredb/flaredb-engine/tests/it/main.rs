@@ -13,6 +13,7 @@ mod idempotency;
 mod memory;
 mod model;
 mod moves;
+mod prefetch;
 mod restart;
 mod restores;
 mod store;

@@ -43,6 +43,15 @@ impl Group {
         }
     }
 
+    /// Declares that the region has never run on any node, so that a sole initial member need not wait for a
+    /// leader to contact it. Call this before [`Group::form`].
+    ///
+    /// The evidence must be used up by one start. If it outlived a lost disk, as a setting would, the node would
+    /// form a second region beside the one that it belongs to.
+    pub fn declare_new(&self) {
+        self.0.empty_replica.declare_new();
+    }
+
     async fn initialize_staggered(&self, members: BTreeMap<u64, String>) -> Result<(), InitializeError> {
         // Stagger the attempts, or each member would depose the previous one. The base delay lets the peers
         // finish their own probes.

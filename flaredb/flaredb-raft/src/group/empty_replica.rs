@@ -13,7 +13,7 @@
 //!    unreachable for [`BOOTSTRAP_GRACE_PERIOD`]. (A log with only the bootstrap membership counts as empty,
 //!    unless its member has had a leader and so may be catching up.) A sole initial member has no peer to
 //!    probe, but other nodes may have joined since. It waits long enough for them to elect a leader and for
-//!    that leader to contact it.
+//!    that leader to contact it, unless the region was [declared new](crate::Group::declare_new).
 //! 2. **An entry was committed without this replica** after it started. The replica asks the leader to commit
 //!    a no-op entry and waits for that. Its first disk write is then a vote that promises to follow no older
 //!    leader. From there it behaves like any follower with a short log, except as described in
@@ -55,8 +55,8 @@ use bytes::Bytes;
 use futures::{future::join_all, stream};
 use openraft::raft::VoteRequest;
 use tokio::{
-    sync::watch,
-    time::{Instant, sleep, timeout},
+    sync::{Notify, watch},
+    time::{Instant, timeout},
 };
 use tonic::Status;
 
@@ -95,6 +95,8 @@ pub(crate) enum ReplicaStatus {
 pub(crate) struct EmptyReplica {
     status: watch::Sender<ReplicaStatus>,
     peers: Mutex<KnownPeers>,
+    /// Ends the pause between two rounds of probes.
+    has_initial_members: Notify,
 }
 
 /// The peers that the replica can probe.
@@ -106,6 +108,8 @@ struct KnownPeers {
     endpoints: BTreeMap<u64, String>,
     /// Whether a peer has sent a request that only a bootstrapped region sends.
     region_exists: bool,
+    /// Whether the caller knows that the region has never run.
+    is_declared_new: bool,
 }
 
 /// A peer's response to a probe.
@@ -177,7 +181,11 @@ impl EmptyReplica {
             true => ReplicaStatus::New,
             false => ReplicaStatus::Member,
         };
-        Self { status: watch::Sender::new(status), peers: Mutex::default() }
+        Self {
+            status: watch::Sender::new(status),
+            peers: Mutex::default(),
+            has_initial_members: Notify::new(),
+        }
     }
 
     /// Whether the replica does not participate yet.
@@ -218,6 +226,11 @@ impl EmptyReplica {
         peers.initial_members = initial_members.keys().copied().collect();
         peers.endpoints.extend(initial_members.iter().map(|(id, endpoint)| (*id, endpoint.clone())));
         peers.endpoints.remove(&own_id);
+        self.has_initial_members.notify_one();
+    }
+
+    pub(super) fn declare_new(&self) {
+        self.peers().is_declared_new = true;
     }
 
     /// Waits until the replica may participate, and returns its status.
@@ -315,7 +328,8 @@ impl Replica {
         // so it does not apply to a region that is added alongside a running one.
         let is_rebuilt = self.dir.has_peers() && !self.regions.has_active_besides(self.region_id);
         loop {
-            let KnownPeers { initial_members, endpoints, region_exists } = self.empty_replica.peers().clone();
+            let KnownPeers { initial_members, endpoints, region_exists, is_declared_new } =
+                self.empty_replica.peers().clone();
             let probes = endpoints.iter().map(|(id, endpoint)| self.probe(*id, endpoint));
             let reports: Vec<PeerReport> = join_all(probes).await.into_iter().flatten().collect();
             let empty_peers = reports
@@ -324,8 +338,11 @@ impl Replica {
                 .count();
             let sole_member_grace =
                 2 * self.timing().election_max + LEADER_CONTACT_HEARTBEATS * self.timing().heartbeat;
-            let grace_period =
-                if initial_members.len() == 1 { sole_member_grace } else { BOOTSTRAP_GRACE_PERIOD };
+            let grace_period = match initial_members.len() {
+                1 if is_declared_new => Duration::ZERO,
+                1 => sole_member_grace,
+                _ => BOOTSTRAP_GRACE_PERIOD,
+            };
             let is_bootstrapped =
                 is_rebuilt || region_exists || reports.iter().any(PeerReport::is_bootstrapped);
             match plan(initial_members.len(), empty_peers, is_bootstrapped) {
@@ -338,7 +355,7 @@ impl Replica {
                 }
                 Step::Join | Step::Wait => quorum_since = None,
             }
-            sleep(PROBE_INTERVAL).await;
+            timeout(PROBE_INTERVAL, self.empty_replica.has_initial_members.notified()).await.ok();
         }
     }
 

@@ -26,7 +26,7 @@ use crate::{entry::Command, error::ProposeError, types::TypeConfig};
 
 /// The capacity of the proposal queue. Callers wait when it is full.
 const QUEUE_CAPACITY: usize = 4096;
-/// The maximum number of proposals in a batch.
+/// A batch is closed once it has this many commands.
 const BATCH_MAX: usize = 1024;
 /// While one batch is written and replicated, the previous one is applied.
 const BATCHES_IN_FLIGHT_MAX: usize = 2;
@@ -37,13 +37,19 @@ const HOLD_MAX: Duration = Duration::from_millis(50);
 /// clients that just got a response.
 const YIELDS_BEFORE_BATCH: u32 = 2;
 
-type Responder = oneshot::Sender<Result<Bytes, ProposeError>>;
+type Outcome = Result<Bytes, ProposeError>;
 
-/// A command and the channel for its outcome.
+/// One caller's commands, and the channel for their outcomes.
 #[derive(Debug)]
 pub(crate) struct Proposal {
-    command: Command,
-    responder: Responder,
+    commands: Vec<Command>,
+    responder: oneshot::Sender<Vec<Outcome>>,
+}
+
+/// A proposal whose commands the Raft core has taken.
+struct Submitted {
+    commands: usize,
+    responder: oneshot::Sender<Vec<Outcome>>,
 }
 
 /// The sending side of the proposal queue.
@@ -62,7 +68,7 @@ pub(crate) async fn serve(replica: Arc<Replica>, mut receiver: Queue) {
     let slots = Arc::new(Semaphore::new(BATCHES_IN_FLIGHT_MAX));
     let batches = async {
         while let Ok(permit) = Arc::clone(&slots).acquire_owned().await {
-            let proposals = next_batch(&mut receiver, BATCH_MAX).await;
+            let proposals = next_batch(&mut receiver, BATCH_MAX, |proposal| proposal.commands.len()).await;
             if proposals.is_empty() {
                 return;
             }
@@ -75,27 +81,32 @@ pub(crate) async fn serve(replica: Arc<Replica>, mut receiver: Queue) {
     }
 }
 
-/// Waits for an item, then returns up to `max` queued items. Returns an empty batch once the queue is closed.
-async fn next_batch<T>(receiver: &mut mpsc::Receiver<T>, max: usize) -> Vec<T> {
-    let mut batch = Vec::new();
-    if receiver.recv_many(&mut batch, 1).await > 0 {
-        for _ in 0..YIELDS_BEFORE_BATCH {
-            tokio::task::yield_now().await;
-        }
-        while batch.len() < max
-            && let Ok(next) = receiver.try_recv()
-        {
-            batch.push(next);
-        }
+/// Waits for an item, then takes queued items until their `weight` reaches `max`. Returns an empty batch once
+/// the queue is closed.
+async fn next_batch<T>(receiver: &mut mpsc::Receiver<T>, max: usize, weight: fn(&T) -> usize) -> Vec<T> {
+    let Some(first) = receiver.recv().await else { return Vec::new() };
+    for _ in 0..YIELDS_BEFORE_BATCH {
+        tokio::task::yield_now().await;
+    }
+    let mut total = weight(&first);
+    let mut batch = vec![first];
+    while total < max
+        && let Ok(next) = receiver.try_recv()
+    {
+        total += weight(&next);
+        batch.push(next);
     }
     batch
 }
 
 async fn submit(replica: &Replica, proposals: Vec<Proposal>, permit: OwnedSemaphorePermit) {
+    let mut commands = Vec::with_capacity(proposals.iter().map(|proposal| proposal.commands.len()).sum());
+    let mut responders = Vec::with_capacity(proposals.len());
     // Skip proposals whose caller has cancelled.
-    let live_proposals = proposals.into_iter().filter(|proposal| !proposal.responder.is_closed());
-    let (commands, responders): (Vec<_>, Vec<_>) =
-        live_proposals.map(|proposal| (proposal.command, proposal.responder)).unzip();
+    for proposal in proposals.into_iter().filter(|proposal| !proposal.responder.is_closed()) {
+        responders.push(Submitted { commands: proposal.commands.len(), responder: proposal.responder });
+        commands.extend(proposal.commands);
+    }
     if commands.is_empty() {
         return;
     }
@@ -112,7 +123,7 @@ async fn submit(replica: &Replica, proposals: Vec<Proposal>, permit: OwnedSemaph
 
 type WriteResults = BoxStream<'static, Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>>;
 
-async fn complete_batch(results: WriteResults, responders: Vec<Responder>, permit: OwnedSemaphorePermit) {
+async fn complete_batch(results: WriteResults, responders: Vec<Submitted>, permit: OwnedSemaphorePermit) {
     let mut delivery = pin!(deliver_outcomes(results, responders));
     if timeout(HOLD_MAX, &mut delivery).await.is_err() {
         drop(permit);
@@ -121,11 +132,15 @@ async fn complete_batch(results: WriteResults, responders: Vec<Responder>, permi
 }
 
 /// Delivers the outcomes, which arrive in proposal order.
-async fn deliver_outcomes(mut results: WriteResults, responders: Vec<Responder>) {
-    for responder in responders {
-        let Some(Ok(outcome)) = results.next().await else { return };
+async fn deliver_outcomes(mut results: WriteResults, responders: Vec<Submitted>) {
+    for Submitted { commands, responder } in responders {
+        let mut outcomes = Vec::with_capacity(commands);
+        for _ in 0..commands {
+            let Some(Ok(outcome)) = results.next().await else { return };
+            outcomes.push(outcome.map(|write| write.response).map_err(to_propose_error));
+        }
         // The caller may have cancelled.
-        let _ignored = responder.send(outcome.map(|write| write.response).map_err(to_propose_error));
+        let _ignored = responder.send(outcomes);
     }
 }
 
@@ -144,15 +159,21 @@ fn not_leader(forward: ForwardToLeader<TypeConfig>) -> ProposeError {
 }
 
 impl Replica {
-    pub(super) async fn propose(&self, command: &Bytes) -> Result<Bytes, ProposeError> {
-        let outcome = async {
+    pub(super) async fn propose(&self, command: &Bytes) -> Outcome {
+        let mut outcomes = self.propose_all(vec![Command::new(command)]).await?;
+        outcomes.pop().unwrap_or(Err(ProposeError::Indeterminate))
+    }
+
+    /// Returns each command's outcome, or an error that holds for all of them.
+    pub(super) async fn propose_all(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, ProposeError> {
+        let outcomes = async {
             let (responder, response) = oneshot::channel();
-            let proposal = Proposal { command: Command::new(command), responder };
+            let proposal = Proposal { commands, responder };
             self.proposals.send(proposal).await.map_err(|_stopped| ProposeError::Stopped)?;
-            response.await.map_err(|_stopped| ProposeError::Stopped)?
+            response.await.map_err(|_stopped| ProposeError::Stopped)
         };
-        let outcome = timeout(self.timing().propose_timeout, outcome).await;
-        outcome.map_err(|_elapsed| ProposeError::Indeterminate)?
+        let outcomes = timeout(self.timing().propose_timeout, outcomes).await;
+        outcomes.map_err(|_elapsed| ProposeError::Indeterminate)?
     }
 }
 
@@ -170,10 +191,10 @@ mod tests {
             let queue = queue.clone();
             tasks.spawn(async move { queue.send(number).await });
         }
-        assert_eq!(next_batch(&mut receiver, 3).await, [0, 1, 2]);
-        assert_eq!(next_batch(&mut receiver, 3).await, [3]);
+        assert_eq!(next_batch(&mut receiver, 3, |_| 1).await, [0, 1, 2]);
+        assert_eq!(next_batch(&mut receiver, 3, |_| 1).await, [3]);
         drop(queue);
         tasks.join_all().await.into_iter().for_each(Result::unwrap);
-        assert!(next_batch(&mut receiver, 3).await.is_empty());
+        assert!(next_batch(&mut receiver, 3, |_| 1).await.is_empty());
     }
 }

@@ -81,8 +81,7 @@ impl Replica {
         let deadline = Instant::now() + self.timing().read_timeout;
         let read = async {
             let index = self.confirmed_index().await?;
-            let mut applied = self.machine.watch_applied();
-            applied.wait_for(|applied| *applied >= index).await.map_err(|_closed| ReadError::Stopped)?;
+            self.machine.wait_until_applied(index).await;
             Ok(index)
         };
         tokio::select! {

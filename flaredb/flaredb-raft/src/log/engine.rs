@@ -26,6 +26,7 @@ use raft_engine::{
     Config, LogBatch,
     internals::{FileId, LogQueue},
 };
+use tokio::sync::Notify;
 
 use super::{
     record::{Record, Records},
@@ -57,6 +58,8 @@ pub(crate) struct Engine {
     bounds: Bounds,
     /// Held during garbage collection.
     gc_lock: Mutex<()>,
+    /// Signalled when a purge has been written.
+    pub(crate) has_garbage: Notify,
     /// Unique among all engines that this process has opened.
     number: u64,
 }
@@ -76,7 +79,7 @@ impl Engine {
             Err(error) => return Err(engine_error(error)),
         };
         let number = NEXT_ENGINE_NUMBER.fetch_add(1, Ordering::Relaxed);
-        Ok(Self { files, file_system, bounds, gc_lock: Mutex::new(()), number })
+        Ok(Self { files, file_system, bounds, gc_lock: Mutex::new(()), has_garbage: Notify::new(), number })
     }
 
     /// Verifies the checksums of one file. Consecutive turns cycle through all files.

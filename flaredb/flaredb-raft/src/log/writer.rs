@@ -239,6 +239,9 @@ impl Writer {
                 self.fatal.trip(&FatalError::Log(clone_error(error)));
             }
         }
+        if result.is_ok() && writes.iter().any(|write| matches!(write, Write::Purge { .. })) {
+            self.engine.has_garbage.notify_one();
+        }
         for write in writes {
             write.complete(result.as_ref().map(|_written| ()).map_err(clone_error));
         }

@@ -22,10 +22,7 @@ use prost::Message as _;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::gets::{get, get_many};
-use super::{
-    Api, caller::Caller, clients::ClientKind, commits::Commits, response_size::trim_conflicts,
-    spawn_blocking_read, watch::Watch,
-};
+use super::{Api, caller::Caller, clients::ClientKind, commits::Commits, spawn_blocking_read, watch::Watch};
 use crate::{
     default_namespace::{self, PLACEHOLDER},
     region::{Region, Route, WriteOutcome},
@@ -280,41 +277,37 @@ impl Api {
     ) -> Result<CommitResponse, Status> {
         check_format_support(region, &request)?;
         turn.trim_history(region, route, &request.namespace).await?;
-        let mut response = self.propose_batch(region, route, request).await?;
+        let ts = self.clock.now();
+        let command = |namespace_id| commit_command(&request, namespace_id, ts);
+        let outcome = region.write(route, &request.namespace, NamespaceMode::Strong, command).await?;
+        let mut response = commit_response(outcome);
         turn.charge_response(&response);
-        if client == ClientKind::Generic {
-            trim_conflicts(&mut response.conflicts);
-        }
+        client.fit_response(&mut response);
         Ok(response)
     }
+}
 
-    async fn propose_batch(
-        &self,
-        region: &Region,
-        route: Route,
-        request: CommitRequest,
-    ) -> Result<CommitResponse, RequestError> {
-        let ts = self.clock.now();
-        let command = |namespace_id| {
-            Command::CasCommit(CasCommit {
-                namespace_id,
-                compares: request.compares.clone(),
-                writes: request.writes.clone(),
-                ts,
-                idempotency_id: request.idempotency_id.clone(),
-            })
-        };
-        Ok(match region.write(route, &request.namespace, NamespaceMode::Strong, command).await? {
-            WriteOutcome::Done(revision) => {
-                CommitResponse { success: true, revision, ..CommitResponse::default() }
-            }
-            WriteOutcome::Conflicts(conflicts) => CommitResponse { conflicts, ..CommitResponse::default() },
-        })
+pub(super) fn commit_command(request: &CommitRequest, namespace_id: u32, ts: u64) -> Command {
+    Command::CasCommit(CasCommit {
+        namespace_id,
+        compares: request.compares.clone(),
+        writes: request.writes.clone(),
+        ts,
+        idempotency_id: request.idempotency_id.clone(),
+    })
+}
+
+pub(super) fn commit_response(outcome: WriteOutcome) -> CommitResponse {
+    match outcome {
+        WriteOutcome::Done(revision) => {
+            CommitResponse { success: true, revision, ..CommitResponse::default() }
+        }
+        WriteOutcome::Conflicts(conflicts) => CommitResponse { conflicts, ..CommitResponse::default() },
     }
 }
 
 /// Rejects prefix compares until the region is at format 2, because older replicas would misinterpret them.
-fn check_format_support(region: &Region, request: &CommitRequest) -> Result<(), RequestError> {
+pub(super) fn check_format_support(region: &Region, request: &CommitRequest) -> Result<(), RequestError> {
     let has_prefix_compare = request.compares.iter().any(|compare| !compare.nothing_under.is_empty());
     if has_prefix_compare && region.state.format() < 2 {
         let reason = "some nodes of the cluster do not support prefix compares yet";

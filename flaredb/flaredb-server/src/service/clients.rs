@@ -9,11 +9,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use flaredb_proto::CLIENT_HEADER;
+use flaredb_proto::{CLIENT_HEADER, v1::CommitResponse};
 use parking_lot::Mutex;
 use photon_runtime::{Principal, principal};
 use tonic::Request;
 
+use super::response_size::trim_conflicts;
 use crate::{
     region::{Region, Route},
     status::RequestError,
@@ -42,6 +43,13 @@ impl ClientKind {
         match tonic_caller(request) {
             Some(Principal::Service { service, .. }) if SERVICES.contains(&service.as_str()) => Self::Native,
             _ => Self::Generic,
+        }
+    }
+
+    /// Shortens a response to the size that this kind of client accepts.
+    pub(super) fn fit_response(self, response: &mut CommitResponse) {
+        if self == Self::Generic {
+            trim_conflicts(&mut response.conflicts);
         }
     }
 

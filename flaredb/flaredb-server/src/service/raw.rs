@@ -198,14 +198,13 @@ async fn wait_for_session(region: &Region, token: &Bytes) -> Result<(), RequestE
     let session = Session::decode(token).filter(|session| session.region == region.id).ok_or_else(|| {
         RequestError::invalid("session_token", "other bytes", "a token that a write or read returned")
     })?;
-    let mut applied = region.group.watch_applied();
     let catch_up = async {
         sleep(SESSION_TIMEOUT).await;
         region.read_index().await
     };
     tokio::select! {
-        result = applied.wait_for(|&index| index >= session.index) => {
-            result.map(drop).map_err(|_stopped| RequestError::Unavailable("this replica has stopped".to_owned()))
+        result = region.group.wait_until_applied(session.index) => {
+            result.map_err(|_stopped| RequestError::Unavailable("this replica has stopped".to_owned()))
         }
         Ok(_index) = catch_up => Ok(()),
     }

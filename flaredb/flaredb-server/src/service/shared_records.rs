@@ -28,6 +28,11 @@ struct Change<'a> {
     value: Option<&'a [u8]>,
 }
 
+/// Whether writes to this namespace are recorded.
+pub(super) fn is_audited(namespace: &str) -> bool {
+    namespace == NAMESPACE
+}
+
 impl Api {
     /// `call` is the RPC that carries the batch.
     pub(super) fn audit_commit<T>(&self, call: &Request<T>, batch: &CommitRequest) -> AuditedWrite {
@@ -44,7 +49,7 @@ impl Api {
         namespace: &str,
         writes: impl IntoIterator<Item = Write<'a>>,
     ) -> AuditedWrite {
-        if namespace != NAMESPACE {
+        if !is_audited(namespace) {
             return AuditedWrite(Call::default());
         }
         let changes: Vec<_> = writes.into_iter().filter_map(Change::parse).collect();

@@ -1,74 +1,23 @@
 //! Nodes killed with SIGKILL: acknowledged writes survive, and writes resume quickly.
 
-use std::{
-    net::SocketAddr,
-    process::Stdio,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use flaredb_client::{Error, RdbClient, Swap};
 use flaredb_proto::v1::NamespaceMode;
 use futures::TryStreamExt as _;
-use tokio::{
-    process::{Child, Command},
-    task::JoinSet,
-    time::sleep,
-};
+use tokio::{task::JoinSet, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::cloud::{Cloud, create_namespace, free_address, wait_for};
+use crate::{
+    cloud::{Cloud, create_namespace},
+    processes::{Processes, leader_index},
+};
 
 const WRITERS: usize = 8;
 const ROUNDS: usize = 3;
 /// How long writes may pause. On two busy cores, eight consecutive failovers took 0.7 to 0.83 s each; the
 /// rest is a margin for slower hosts.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-
-struct Processes<'a> {
-    cloud: &'a Cloud,
-    members: Vec<SocketAddr>,
-    children: Vec<Option<Child>>,
-}
-
-impl<'a> Processes<'a> {
-    async fn start(cloud: &'a Cloud) -> Self {
-        let members: Vec<SocketAddr> = (0..3).map(|_| free_address()).collect();
-        let mut processes = Self { cloud, members, children: Vec::new() };
-        for index in 0..3 {
-            let child = processes.spawn(index);
-            processes.children.push(Some(child));
-        }
-        processes
-    }
-
-    fn spawn(&self, index: usize) -> Child {
-        let config = self.cloud.config(index as u64 + 1, self.members[index], &self.members);
-        let file = self.cloud.write(&format!("node{index}.json"), &serde_json::to_string(&config).unwrap());
-        let mut command = Command::new(env!("CARGO_BIN_EXE_flaredb"));
-        command.arg("serve").arg("--config").arg(file).env_clear().kill_on_drop(true).stderr(Stdio::null());
-        command.spawn().unwrap()
-    }
-
-    fn endpoints(&self) -> Vec<String> {
-        self.members.iter().map(|address| format!("https://{address}")).collect()
-    }
-
-    async fn kill(&mut self, index: usize) {
-        self.children[index].take().unwrap().kill().await.unwrap();
-    }
-
-    fn restart(&mut self, index: usize) {
-        self.children[index] = Some(self.spawn(index));
-    }
-}
-
-async fn leader_index(client: &RdbClient) -> usize {
-    wait_for("there is a leader", async || {
-        let status = client.cluster().status().await.ok()?;
-        usize::try_from(status.regions.first()?.leader_id).ok()?.checked_sub(1)
-    })
-    .await
-}
 
 /// Writes new records until `stop` is cancelled. Returns the acknowledged keys with their acknowledgement
 /// times.
@@ -99,7 +48,7 @@ fn longest_pause(acknowledged: &[(String, Instant)]) -> Duration {
 #[ignore = "needs an idle host"]
 async fn leader_kill_pauses_briefly_and_loses_no_write() {
     let cloud = Cloud::new();
-    let mut processes = Processes::start(&cloud).await;
+    let mut processes = Processes::start(&cloud, |_| ());
     let client = cloud.client_for_endpoints(processes.endpoints());
     create_namespace(&client, "notes", NamespaceMode::Strong).await;
     let stop = CancellationToken::new();

@@ -1,6 +1,11 @@
 //! Ports and configuration of the two replicated stores, ChainFire and FlareDB.
 
-use std::{iter, net::SocketAddr};
+use std::{
+    fs::{self, DirBuilder, File},
+    io, iter,
+    net::SocketAddr,
+    os::unix::fs::DirBuilderExt as _,
+};
 
 use super::{CLUSTER, Layout, Process, toml_array, toml_path};
 
@@ -10,6 +15,8 @@ pub(super) const CLIENT_PORT: u16 = 2379;
 pub(super) const DATABASE_PORT: u16 = 7001;
 /// ChainFire's gossip port on every voter.
 const GOSSIP_PORT: u16 = 7601;
+/// In a store's data directory: its cluster has never run.
+const NEW_CLUSTER_FILE: &str = "new-cluster";
 /// Placeholder member ID in the name of the agent's gossip key file.
 pub(crate) const AGENT_ID: u64 = 0;
 
@@ -65,6 +72,22 @@ impl Database {
 }
 
 impl Layout {
+    /// Lets the stores of a new cloud form their clusters without waiting for an existing one. Call this before
+    /// the credentials are created: only a cloud without a CA is known to have no other node.
+    pub fn mark_new_clusters(&self) -> io::Result<()> {
+        if self.ca().exists() || self.has_run() || self.joins || !self.voters.is_empty() {
+            return Ok(());
+        }
+        fs::create_dir_all(&self.folder)?;
+        let names = self.members.iter().map(Member::name).chain(self.databases.iter().map(Database::name));
+        for name in names {
+            let dir = self.folder.join(name);
+            DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+            File::create(dir.join(NEW_CLUSTER_FILE))?;
+        }
+        Ok(())
+    }
+
     pub(super) fn member_config(&self, node: Member) -> String {
         let peers = self.members.iter().map(|member| (member.id, member.port));
         format!(

@@ -85,3 +85,23 @@ fn each_process_has_its_own_identity_and_config() {
         assert_eq!(process.arguments, ["serve", "--config", file.to_str().unwrap()]);
     }
 }
+
+#[test]
+fn only_a_cloud_without_a_ca_or_other_voters_marks_its_clusters_as_new() {
+    let is_marked = |prepare: fn(&mut Layout)| {
+        let dir = tempfile::tempdir().unwrap();
+        let mut layout = Layout { folder: dir.path().to_owned(), ..layout(1) };
+        prepare(&mut layout);
+        layout.mark_new_clusters().unwrap();
+        ["flaredb-1", "chainfire-1"].map(|store| dir.path().join(store).join("new-cluster").exists())
+    };
+    let create_ca = |layout: &mut Layout| {
+        std::fs::create_dir(layout.pki()).unwrap();
+        std::fs::write(layout.ca(), "").unwrap();
+    };
+
+    assert_eq!(is_marked(|_| ()), [true; 2]);
+    assert_eq!(is_marked(create_ca), [false; 2]);
+    assert_eq!(is_marked(|layout| layout.joins = true), [false; 2]);
+    assert_eq!(is_marked(|layout| layout.voters.push(layout.address)), [false; 2]);
+}
