@@ -1,6 +1,6 @@
 //! Benchmarks against comparable products (peers) on one host. They report ratios and have no pass threshold.
 //!
-//! Our server and the peer run alternately under the same load. Each figure is the median over the rounds,
+//! Our server and the peer run in turn under the same load. Each figure is the median over the rounds,
 //! and each ratio is our figure divided by the peer's.
 
 mod balancing;
@@ -16,7 +16,6 @@ mod plasmavmc;
 mod results;
 mod s3;
 mod scripted;
-mod start;
 mod udp;
 mod watchers;
 mod workload;
@@ -31,18 +30,42 @@ use self::results::{Measurement, Report, Row, Usage, print};
 pub(crate) use self::udp::{BlastArgs, blast};
 use crate::{process::install_hint, proxies::envoy};
 
+/// With glibc's allocator, the load generator would take more of the CPUs that it shares with the servers.
+#[cfg(feature = "bench")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// What to measure.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Bench {
-    /// Compare FlareDB with the etcd in PATH: durable puts, linearizable gets, compare-and-swap. Also
-    /// measures what unrelated watches add to a put.
-    Flaredb(Options),
-    /// Compare FlareDB's gets and puts among many object-sized records with those among 100,000. Takes many
-    /// minutes, and several GiB of disk space per node.
-    #[command(mut_arg("clients", |clients| clients.default_value("256")))]
+    /// Compare FlareDB with the etcd in PATH and with release 0.4.0: durable puts, linearizable gets,
+    /// compare-and-swap. Also measures what unrelated watches add to a put. Takes over an hour.
+    #[command(
+        mut_arg("rounds", |rounds| rounds.default_value("5")),
+        mut_arg("seconds", |seconds| seconds.default_value("10")),
+        mut_arg("clients", |clients| clients.default_values(["1", "256"]))
+    )]
+    Flaredb {
+        #[command(flatten)]
+        options: Options,
+        #[command(flatten)]
+        builds: flaredb::BuildOptions,
+        /// Do not measure etcd.
+        #[arg(long)]
+        no_etcd: bool,
+    },
+    /// Compare FlareDB's gets and puts among many object-sized records with those among 100,000, and with
+    /// release 0.4.0. Takes many minutes, and several GiB of disk space per node.
+    #[command(
+        mut_arg("rounds", |rounds| rounds.default_value("5")),
+        mut_arg("seconds", |seconds| seconds.default_value("10")),
+        mut_arg("clients", |clients| clients.default_value("256"))
+    )]
     FlaredbSize {
         #[command(flatten)]
         options: Options,
+        #[command(flatten)]
+        builds: flaredb::BuildOptions,
         /// Number of records in the large database.
         #[arg(long, default_value_t = 20_000_000, value_parser = clap::value_parser!(u64).range(100_000..))]
         records: u64,
@@ -133,15 +156,16 @@ pub(crate) struct Options {
     /// Number of nodes in each database cluster.
     #[arg(long, default_value_t = 3, value_parser = parse_node_count)]
     nodes: usize,
-    /// Measure only the operations whose name contains this.
+    /// Measure only the operations whose name contains this. For FlareDB, a whole name selects only itself.
     #[arg(long, value_name = "TEXT", default_value = "")]
     filter: String,
     /// Numbers of clients of the database or of object storage, at most 4,096 each.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 64, 256], value_parser = clap::value_parser!(u32).range(1..=4096))]
     clients: Vec<u32>,
     /// The nodes that etcd clients and generated FlareDB clients connect to when there are several clients.
-    #[arg(long, value_enum, default_value_t = EndpointSelection::All)]
-    endpoints: EndpointSelection,
+    /// By default, FlareDB's benchmark takes the faster choice for each row, and ChainFire's takes all.
+    #[arg(long, value_enum)]
+    endpoints: Option<EndpointSelection>,
 }
 
 /// Runs one benchmark and prints its table.
@@ -150,9 +174,11 @@ pub(crate) async fn run(bench: Bench) -> Result<()> {
         tracing::warn!("this measures a debug build; cargo xtask bench measures the release build");
     }
     let (rows, json) = match bench {
-        Bench::Flaredb(options) => (flaredb::measure(&options).await?, options.json),
-        Bench::FlaredbSize { options, records } => {
-            (flaredb::size::measure(&options, records).await?, options.json)
+        Bench::Flaredb { options, builds, no_etcd } => {
+            (flaredb::measure(&options, &builds.resolve()?, !no_etcd).await?, options.json)
+        }
+        Bench::FlaredbSize { options, builds, records } => {
+            (flaredb::size::measure(&options, &builds.resolve()?, records).await?, options.json)
         }
         Bench::Chainfire(options) => (chainfire::measure(&options).await?, options.json),
         Bench::Dns(options) => (dns::measure(&options).await?, options.json),

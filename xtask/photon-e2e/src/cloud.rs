@@ -146,6 +146,7 @@ impl Cloud {
     /// later, by [`Cloud::prepare_hosts`].
     pub(crate) fn prepare(dir: &Path, spec: Layout) -> Result<Self> {
         let layout = plan(dir, spec)?;
+        layout.mark_new_clusters()?;
         for arguments in layout.credential_commands() {
             photon(&layout, &arguments)?;
         }
@@ -171,10 +172,22 @@ impl Cloud {
         Ok(())
     }
 
+    /// Like [`Cloud::start_node`], with the binary of another build.
+    pub(crate) fn start_node_from(&mut self, index: usize, binary: &Path) -> Result<()> {
+        let started = self.spawn(index, binary)?;
+        self.processes[index].1 = Some(started);
+        Ok(())
+    }
+
     /// Spawns another process with the configuration at `index`, without tracking it.
     pub(crate) fn start_another(&self, index: usize) -> Result<Process> {
         let (planned, _running) = self.processes.get(index).context("there is no such process")?;
-        let binary = binary(planned.binary)?.display().to_string();
+        self.spawn(index, &binary(planned.binary)?)
+    }
+
+    fn spawn(&self, index: usize, binary: &Path) -> Result<Process> {
+        let (planned, _running) = self.processes.get(index).context("there is no such process")?;
+        let binary = binary.display().to_string();
         let mut args: Vec<&str> = self.wrapper.to_vec();
         args.push(&binary);
         args.extend(planned.arguments.iter().map(String::as_str));

@@ -86,6 +86,22 @@ impl Etcd {
         Ok(cluster)
     }
 
+    /// Like [`Etcd::start`] with TLS, for a cluster that retains a minute of history, as a busy FlareDB does.
+    pub(crate) async fn start_compacting(
+        dir: &Path,
+        nodes: usize,
+        certificates: &Certificates,
+    ) -> Result<Self> {
+        let mut nodes = peer::nodes(dir, &free_ports(nodes)?, Some(certificates));
+        for node in &mut nodes {
+            let flags = ["--auto-compaction-mode=periodic", "--auto-compaction-retention=1m"];
+            node.arguments.extend(flags.map(str::to_owned));
+        }
+        let cluster = Self::run(nodes, client_tls(Some(certificates))?)?;
+        cluster.leader().await?;
+        Ok(cluster)
+    }
+
     /// Starts etcd on `ports` without waiting for a leader.
     pub(crate) fn launch(dir: &Path, ports: &[Ports], certificates: Option<&Certificates>) -> Result<Self> {
         Self::run(peer::nodes(dir, ports, certificates), client_tls(certificates)?)

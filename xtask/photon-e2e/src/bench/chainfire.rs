@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 
 use super::{
-    Measurement, Options, Row,
+    EndpointSelection, Measurement, Options, Row,
     etcd::{EtcdConnector, peer_name},
     load, watchers,
     workload::{Operation, Round, usage},
@@ -102,7 +102,8 @@ impl Comparison {
 impl Cluster {
     /// Connects to a running cluster and writes all of the workload's keys.
     async fn prepare(servers: Etcd, options: &Options) -> Result<Self> {
-        let connector = EtcdConnector::for_cluster(&servers, options.endpoints).await?;
+        let connector =
+            EtcdConnector::for_cluster(&servers, options.endpoints.unwrap_or(EndpointSelection::All)).await?;
         connector.fill().await?;
         let pids = servers.processes().map(Process::pid).collect();
         Ok(Self { connector, pids, _servers: servers })

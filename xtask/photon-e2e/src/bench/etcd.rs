@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use bytes::Bytes;
 use chainfire_proto::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, TxnRequest,
     compare::{CompareResult, CompareTarget, TargetUnion},
@@ -16,17 +15,16 @@ use tonic::transport::Channel;
 
 use super::{
     EndpointSelection,
-    load::{Client, KEYS},
+    load::Client,
     results::note_program,
     workload::{
-        BATCH, CONNECTIONS, Operation, OwnKeys, Round, VALUE_BYTES, assign_connections, batch, is_write, key,
+        CONNECTIONS, FILL_CONCURRENCY, Operation, OwnKeys, Round, all_batches, assign_connections, batch,
+        is_write, key, value,
     },
 };
 use crate::etcd::Etcd;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// The number of concurrent batch writes while the keys are preloaded.
-pub(super) const FILL_CONCURRENCY: usize = 8;
 
 /// Creates clients for one cluster.
 #[derive(Debug)]
@@ -46,11 +44,6 @@ pub(super) fn peer_name() -> Result<String> {
     Ok("etcd".to_owned())
 }
 
-/// Returns the first key of each batch needed to write the whole key space.
-pub(super) fn batches() -> impl Iterator<Item = u64> {
-    (0..KEYS).step_by(usize::try_from(BATCH).unwrap_or(1))
-}
-
 impl EtcdConnector {
     /// Waits for the cluster to elect a leader and records its endpoints.
     pub(super) async fn for_cluster(etcd: &Etcd, endpoints: EndpointSelection) -> Result<Self> {
@@ -60,13 +53,8 @@ impl EtcdConnector {
 
     /// Creates the clients for a round.
     pub(super) async fn clients(&self, round: Round) -> Result<Vec<EtcdLoadClient>> {
-        let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
-        let client = |(channel, keys)| EtcdLoadClient {
-            operation: round.operation,
-            kv: KvClient::new(channel),
-            value: value.clone(),
-            keys,
-        };
+        let client =
+            |(channel, keys)| EtcdLoadClient { operation: round.operation, kv: KvClient::new(channel), keys };
         let channels = self.channels(round.clients).await?;
         Ok(assign_connections(&channels, round).map(client).collect())
     }
@@ -86,7 +74,7 @@ impl EtcdConnector {
     pub(super) async fn fill(&self) -> Result<()> {
         let round = Round { operation: Operation::Batch, clients: 1, number: 0 };
         let client = self.clients(round).await?.pop().context("expected one client")?;
-        let writes = stream::iter(batches()).map(|first| client.batch(first));
+        let writes = stream::iter(all_batches()).map(|first| client.batch(first));
         writes.buffer_unordered(FILL_CONCURRENCY).try_collect().await
     }
 }
@@ -95,7 +83,6 @@ impl EtcdConnector {
 pub(super) struct EtcdLoadClient {
     operation: Operation,
     kv: KvClient<Channel>,
-    value: Bytes,
     keys: OwnKeys,
 }
 
@@ -116,18 +103,13 @@ impl Client for EtcdLoadClient {
 impl EtcdLoadClient {
     /// Creates a client that only sends puts.
     pub(super) fn writer(channel: Channel) -> Self {
-        let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
         let operation = Operation::Put;
         let keys = OwnKeys::new(String::new());
-        Self { operation, kv: KvClient::new(channel), value, keys }
-    }
-
-    fn put_request(&self, key: Vec<u8>) -> PutRequest {
-        PutRequest { key: key.into(), value: self.value.clone(), ..PutRequest::default() }
+        Self { operation, kv: KvClient::new(channel), keys }
     }
 
     pub(super) async fn put(&self, number: u64) -> Result<()> {
-        self.kv.clone().put(self.put_request(key(number))).await?;
+        self.kv.clone().put(put_request(key(number))).await?;
         Ok(())
     }
 
@@ -139,7 +121,7 @@ impl EtcdLoadClient {
 
     /// Writes several keys atomically.
     async fn batch(&self, number: u64) -> Result<()> {
-        let put = |number| operation(Request::RequestPut(self.put_request(key(number))));
+        let put = |number| operation(Request::RequestPut(put_request(key(number))));
         let request = TxnRequest { success: batch(number).map(put).collect(), ..TxnRequest::default() };
         let response = self.kv.clone().txn(request).await?.into_inner();
         ensure!(response.succeeded, "an unconditional batch was refused");
@@ -156,7 +138,7 @@ impl EtcdLoadClient {
     async fn swap(&mut self, number: u64, mut success: Vec<RequestOp>) -> Result<()> {
         let (key, expected_revision) = self.keys.pick(number);
         let expected_revision = i64::try_from(expected_revision).context("revision out of range")?;
-        success.push(operation(Request::RequestPut(self.put_request(key.clone()))));
+        success.push(operation(Request::RequestPut(put_request(key.clone()))));
         let compare = Compare {
             result: CompareResult::Equal.into(),
             target: CompareTarget::Mod.into(),
@@ -171,6 +153,10 @@ impl EtcdLoadClient {
         self.keys.set_version(key, u64::try_from(revision).context("a negative revision")?);
         Ok(())
     }
+}
+
+fn put_request(key: Vec<u8>) -> PutRequest {
+    PutRequest { key: key.into(), value: value(), ..PutRequest::default() }
 }
 
 fn range_request(key: Vec<u8>) -> RangeRequest {

@@ -32,6 +32,12 @@ pub(crate) struct Measurement {
     /// Bytes written to disk per operation, summed over all servers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) written_bytes: Option<f64>,
+    /// The load generator's CPU time per operation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) generator_cpu_us: Option<f64>,
+    /// The lowest and the highest rate, if there were several rounds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) rate_range: Option<(f64, f64)>,
 }
 
 /// The cumulative resource usage of a product's servers.
@@ -100,6 +106,8 @@ fn median(samples: &[Measurement]) -> Measurement {
         figures.sort_by(f64::total_cmp);
         figures.get(figures.len() / 2).copied()
     };
+    let rates = || samples.iter().map(|sample| sample.rate).filter(|rate| rate.is_finite());
+    let rate_range = rates().reduce(f64::min).zip(rates().reduce(f64::max));
     Measurement {
         rate: median_of(|sample| Some(sample.rate)).unwrap_or(f64::NAN),
         p50_us: median_of(|sample| Some(sample.p50_us)).unwrap_or(f64::NAN),
@@ -107,6 +115,8 @@ fn median(samples: &[Measurement]) -> Measurement {
         cpu_us: median_of(|sample| Some(sample.cpu_us)).unwrap_or(f64::NAN),
         resident_mib: median_of(|sample| sample.resident_mib),
         written_bytes: median_of(|sample| sample.written_bytes),
+        generator_cpu_us: median_of(|sample| sample.generator_cpu_us),
+        rate_range: rate_range.filter(|_| samples.len() > 1),
     }
 }
 
@@ -124,7 +134,7 @@ pub(crate) fn print(report: &Report) {
     }
 }
 
-/// Prints the speed table, followed by memory and disk writes where they were measured.
+/// Prints the speed table, followed by the other figures of the rows that have them.
 #[expect(clippy::print_stdout, reason = "the table is this command's result")]
 fn print_rows(rows: &[Row]) {
     let speed_titles = format!("{:>9} {:>9} {:>9} {:>8}", "rate/s", "p50 us", "p99 us", "cpu us");
@@ -133,7 +143,10 @@ fn print_rows(rows: &[Row]) {
     let rows_with_footprint: Vec<_> =
         rows.iter().filter(|row| row.ours.resident_mib.is_some()).cloned().collect();
     if !rows_with_footprint.is_empty() {
-        let footprint_titles = format!("{:>12} {:>15}", "MiB resident", "bytes written");
+        let footprint_titles = format!(
+            "{:>12} {:>15} {:>16} {:>11} {:>12}",
+            "MiB resident", "bytes written", "generator cpu us", "lowest rate", "highest rate"
+        );
         println!("\n{}", table(&rows_with_footprint, &footprint_titles, format_footprint, |_| String::new()));
     }
 }
@@ -170,7 +183,15 @@ fn format_ratios(row: &Row) -> String {
 
 fn format_footprint(sample: &Measurement) -> String {
     let figure = |figure: Option<f64>| figure.map_or_else(|| "-".to_owned(), |figure| format!("{figure:.0}"));
-    format!("{:>12} {:>15}", figure(sample.resident_mib), figure(sample.written_bytes))
+    let (lowest, highest) = sample.rate_range.unzip();
+    format!(
+        "{:>12} {:>15} {:>16} {:>11} {:>12}",
+        figure(sample.resident_mib),
+        figure(sample.written_bytes),
+        figure(sample.generator_cpu_us),
+        figure(lowest),
+        figure(highest)
+    )
 }
 
 #[cfg(test)]
@@ -184,6 +205,7 @@ mod tests {
         let ours = [sample(10.0, 3.0), sample(30.0, 9.0), sample(20.0, 6.0)];
         let row = Row::from_rounds("put", "etcd", 64, &ours, &[sample(10.0, 12.0)]);
         assert_eq!((row.ours.rate, row.ours.p99_us), (20.0, 6.0));
+        assert_eq!((row.ours.rate_range, row.theirs.rate_range), (Some((10.0, 30.0)), None));
         assert_eq!((row.rate_ratio, row.p99_ratio, row.cpu_ratio), (2.0, 0.5, 1.0));
     }
 

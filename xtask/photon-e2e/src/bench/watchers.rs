@@ -27,6 +27,7 @@ use super::{
     Measurement, Usage,
     etcd::EtcdConnector,
     load::{self, WARM_UP, histogram},
+    workload::value,
 };
 
 const KEY: &[u8] = b"/watched";
@@ -142,10 +143,9 @@ async fn put_for(
     is_measured: bool,
 ) -> Result<()> {
     let started = Instant::now();
-    let value = Bytes::from_static(&[b'v'; super::workload::VALUE_BYTES]);
     while started.elapsed() < duration {
         clock.sent_us.store(if is_measured { clock.now_us().max(1) } else { 0 }, Ordering::Release);
-        let put = PutRequest { key: Bytes::from_static(KEY), value: value.clone(), ..PutRequest::default() };
+        let put = PutRequest { key: Bytes::from_static(KEY), value: value(), ..PutRequest::default() };
         kv.put(put).await?;
         match timeout(DELIVERY_TIMEOUT, clock.received.acquire_many(watchers)).await {
             Ok(received) => received?.forget(),

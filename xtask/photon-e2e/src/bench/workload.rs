@@ -1,25 +1,35 @@
 //! The workload shared by the database benchmarks: operations, keys, connections and resource accounting.
 
-use std::{collections::HashMap, path::Path};
+use std::{cell::RefCell, collections::HashMap, path::Path};
 
 use anyhow::Result;
+use bytes::Bytes;
+use rand::{Rng as _, rngs::SmallRng};
 
 use super::{Usage, load::KEYS};
 use crate::process;
 
-pub(super) const VALUE_BYTES: usize = 256;
+const VALUE_BYTES: usize = 256;
 const KEY_BYTES: usize = 64;
 /// The maximum number of connections that a product's clients share.
 pub(super) const CONNECTIONS: u32 = 16;
 /// Keys that each client swaps.
 const OWN_KEYS: u64 = 64;
+/// The number of concurrent batch writes while the keys are preloaded.
+pub(super) const FILL_CONCURRENCY: usize = 64;
 /// Writes per batch.
-pub(super) const BATCH: u64 = 32;
+const BATCH: u64 = 32;
+/// The distance between a batch's keys. It is coprime to [`KEYS`], so they are distinct.
+const BATCH_STRIDE: u64 = 61_803;
 /// In the mixed workload, one in this many operations is a write.
 const WRITES_ONE_IN: u64 = 10;
 
+thread_local! {
+    static VALUES: RefCell<SmallRng> = RefCell::new(rand::make_rng());
+}
+
 /// One operation of the benchmark.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operation {
     /// Writes a key unconditionally.
     Put,
@@ -46,9 +56,21 @@ fn padded(key: String) -> Vec<u8> {
     key
 }
 
-/// Returns the key numbers of the batch that starts at `first`.
+/// Returns a new random value, which does not compress.
+pub(super) fn value() -> Bytes {
+    let mut value = vec![0; VALUE_BYTES];
+    VALUES.with_borrow_mut(|rng| rng.fill_bytes(&mut value));
+    value.into()
+}
+
+/// Returns the key numbers of a batch, scattered over the whole key space.
 pub(super) fn batch(first: u64) -> impl Iterator<Item = u64> {
-    (first..first + BATCH).map(|number| number % KEYS)
+    (first..first + BATCH).map(|number| number * BATCH_STRIDE % KEYS)
+}
+
+/// Returns the first numbers of the batches that together write every key.
+pub(super) fn all_batches() -> impl Iterator<Item = u64> {
+    (0..KEYS.div_ceil(BATCH)).map(|index| index * BATCH)
 }
 
 /// Whether the mixed workload writes, rather than reads, this key number.
@@ -108,4 +130,21 @@ pub(super) fn assign_connections<C: Clone>(
     let Round { clients, number, .. } = round;
     let keys = (0..clients).map(move |client| OwnKeys::new(format!("{clients}-{number}-{client}")));
     connections.iter().cloned().cycle().zip(keys)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn batches_are_scattered_and_cover_every_key() {
+        let mut numbers: Vec<u64> = batch(KEYS - 1).collect();
+        numbers.sort_unstable();
+        assert!(numbers.windows(2).all(|pair| pair[1] - pair[0] > 1_000), "{numbers:?}");
+
+        let written: BTreeSet<u64> = all_batches().flat_map(batch).collect();
+        assert!(written.into_iter().eq(0..KEYS));
+    }
 }

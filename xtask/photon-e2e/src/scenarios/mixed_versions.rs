@@ -20,6 +20,8 @@ use super::{
 const THIRD_RELEASE: &str = "f51685106a89f3ed66e7b97fc10cbc04c222d14b";
 /// The last release that did not confine QEMU.
 pub(super) const FOURTH_RELEASE: &str = "561158413a63f31df6691a5bcca648e2baf218fa";
+/// Release 0.4.0.
+const FIFTH_RELEASE: &str = "2be3872777227ebf7bfb55ddf073c4e0c0f22b1b";
 
 pub(super) async fn mixed_cluster_elects_transfers_changes_members_and_sends_snapshots(
     run: Run,
@@ -39,6 +41,14 @@ pub(super) async fn guests_of_the_last_release_are_adopted_without_a_restart(run
 /// Builds the release's FlareDB once, and returns the directory that has `bin/flaredb`.
 pub(super) fn third_release() -> Result<PathBuf> {
     cached_dir("flaredb-f5168510", |dir| install(dir, THIRD_RELEASE, "flaredb-server", "dev"))
+}
+
+/// Builds the FlareDB of release 0.4.0 once, with this program's profile, and returns its binary.
+pub(crate) fn fifth_release_flaredb() -> Result<PathBuf> {
+    let profile = if cfg!(debug_assertions) { "dev" } else { "release" };
+    let name = format!("flaredb-2be38727-{profile}");
+    let dir = cached_dir(&name, |dir| install(dir, FIFTH_RELEASE, "flaredb-server", profile))?;
+    Ok(dir.join("bin/flaredb"))
 }
 
 /// Builds a package at a commit of the checkout, and puts its programs into `dir/bin`.

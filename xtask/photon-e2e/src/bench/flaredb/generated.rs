@@ -1,22 +1,20 @@
 //! Load clients that use FlareDB's generated stubs as the etcd clients use etcd's: one unary call per operation.
 
 use anyhow::{Result, ensure};
-use bytes::Bytes;
 use flaredb_proto::v1::{CasRequest, CommitRequest, GetRequest, kv_cas_client::KvCasClient};
 use photon_runtime::client::BearerToken;
 use tonic::{service::interceptor::InterceptedService, transport::Channel};
 
-use super::{NAMESPACE, put};
+use super::{NAMESPACE, native::put};
 use crate::bench::{
     etcd::EtcdConnector,
     load::Client,
-    workload::{Operation, OwnKeys, Round, VALUE_BYTES, assign_connections, batch, is_write, key},
+    workload::{Operation, OwnKeys, Round, assign_connections, batch, is_write, key, value},
 };
 
 pub(super) struct GeneratedClient {
     operation: Operation,
     keys: OwnKeys,
-    value: Bytes,
     stub: KvCasClient<InterceptedService<Channel, BearerToken>>,
 }
 
@@ -25,7 +23,6 @@ pub(super) async fn clients(connector: &EtcdConnector, round: Round) -> Result<V
     let client = |(channel, keys)| GeneratedClient {
         operation: round.operation,
         keys,
-        value: Bytes::from(vec![b'v'; VALUE_BYTES]),
         stub: KvCasClient::with_interceptor(channel, connector.credentials.bearer()),
     };
     Ok(assign_connections(&channels, round).map(client).collect())
@@ -45,7 +42,7 @@ impl Client for GeneratedClient {
 
 impl GeneratedClient {
     async fn commit(&mut self, numbers: impl Iterator<Item = u64>) -> Result<()> {
-        let writes = numbers.map(|number| put(number, self.value.clone())).collect();
+        let writes = numbers.map(put).collect();
         let request = CommitRequest { namespace: NAMESPACE.to_owned(), writes, ..Default::default() };
         ensure!(self.stub.commit(request).await?.get_ref().success, "an unconditional batch was refused");
         Ok(())
@@ -62,7 +59,7 @@ impl GeneratedClient {
         let request = CasRequest {
             namespace: NAMESPACE.to_owned(),
             key: key.clone().into(),
-            value: self.value.clone(),
+            value: value(),
             expected_version,
             ..CasRequest::default()
         };

@@ -10,15 +10,16 @@ use std::{
 
 use anyhow::Result;
 use photon_runtime::client::BearerToken;
+use tokio::task::block_in_place;
 use tonic::{
     Request, client::Grpc, codegen::http::uri::PathAndQuery, service::interceptor::InterceptedService,
     transport::Channel,
 };
 use tonic_prost::ProstCodec;
 
-use super::sync_latency;
+use super::{builds::Build, sync_latency, trial::connector};
 use crate::bench::{
-    Options, Usage,
+    EndpointSelection, Options, Usage,
     etcd::EtcdConnector,
     load::{self, Client},
     results::{Figure, note_figure},
@@ -26,9 +27,21 @@ use crate::bench::{
 
 const ROUND_TRIPS: usize = 2_000;
 
+/// Notes all limits.
+pub(super) async fn measure(build: &Build, options: &Options) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    block_in_place(|| measure_latency_limits(dir.path(), options))?;
+    let cloud = build.start(dir.path(), options.nodes, "").await?;
+    let connector = connector(&cloud, options.endpoints.unwrap_or(EndpointSelection::Leader)).await?;
+    for &clients in &options.clients {
+        measure_call_limit(&connector, clients, options.seconds).await?;
+    }
+    Ok(())
+}
+
 /// Notes the rates of clients that wait only for the network and the disk. A read needs a round trip to the
 /// leader and one to a follower, and a write also needs a sync. Blocks.
-pub(super) fn measure_latency_limits(dir: &Path, options: &Options) -> Result<()> {
+fn measure_latency_limits(dir: &Path, options: &Options) -> Result<()> {
     let sync = sync_latency::measure(dir, options.nodes)?;
     let round_trip = median_round_trip()?;
     note_figure(Figure::new("TCP round trip", round_trip.as_secs_f64() * 1e6, "µs"));
@@ -64,7 +77,7 @@ fn median_round_trip() -> Result<Duration> {
 }
 
 /// Notes the rate of unary calls that touch no data. No generated client can exceed it.
-pub(super) async fn measure_call_limit(connector: &EtcdConnector, clients: u32, seconds: u64) -> Result<()> {
+async fn measure_call_limit(connector: &EtcdConnector, clients: u32, seconds: u64) -> Result<()> {
     let channels = connector.channels(clients).await?.into_iter().cycle().take(usize::try_from(clients)?);
     let services = channels.map(|channel| InterceptedService::new(channel, connector.credentials.bearer()));
     let checkers = services.map(|service| HealthChecker(Grpc::new(service))).collect();

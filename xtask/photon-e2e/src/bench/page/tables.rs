@@ -5,14 +5,16 @@ use crate::bench::results::{Figure, Measurement, Row};
 /// A column's title, and its cell for a row. A figure that was not measured has an empty cell.
 type Column = (&'static str, fn(&Row) -> String);
 
-const COLUMNS: [Column; 10] = [
+const COLUMNS: [Column; 12] = [
     ("operation", |row| row.op.clone()),
     ("clients", |row| number(f64::from(row.clients), 0)),
     ("peer", |row| row.peer.clone()),
     ("rate /s", |row| pair(row, |side| Some(side.rate))),
     ("rate ratio", |row| rounded(row.rate_ratio)),
+    ("range of the rounds", rate_ranges),
     ("CPU µs", |row| pair(row, |side| Some(side.cpu_us))),
     ("CPU ratio", |row| rounded(row.cpu_ratio)),
+    ("generator's CPU µs", |row| pair(row, |side| side.generator_cpu_us)),
     ("p99 ms", |row| pair(row, |side| Some(side.p99_us / 1e3))),
     ("MiB resident", |row| pair(row, |side| side.resident_mib)),
     ("bytes written", |row| pair(row, |side| side.written_bytes)),
@@ -51,6 +53,15 @@ fn pair(row: &Row, figure: fn(&Measurement) -> Option<f64>) -> String {
         (Some(ours), Some(theirs)) if ours > 0.0 || theirs > 0.0 => {
             format!("{} : {}", rounded(ours), rounded(theirs))
         }
+        _ => String::new(),
+    }
+}
+
+/// Formats the lowest and the highest rate of both sides.
+fn rate_ranges(row: &Row) -> String {
+    let format = |(lowest, highest)| format!("{}–{}", rounded(lowest), rounded(highest));
+    match (row.ours.rate_range, row.theirs.rate_range) {
+        (Some(ours), Some(theirs)) => format!("{} : {}", format(ours), format(theirs)),
         _ => String::new(),
     }
 }

@@ -8,16 +8,22 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use bytes::Bytes;
-use flaredb_proto::v1::{CommitRequest, kv_cas_client::KvCasClient};
+use flaredb_proto::v1::{
+    CommitRequest, CreateNamespaceRequest, NamespaceMode, kv_cas_client::KvCasClient,
+    namespaces_client::NamespacesClient,
+};
 
 use super::{
-    Measurement, Row,
-    etcd::{EtcdLoadClient, peer_name},
-    flaredb::{NAMESPACE, put},
-    workload::VALUE_BYTES,
+    NAMESPACE,
+    builds::{Build, Builds},
+    native::put,
+    rows,
 };
 use crate::{
+    bench::{
+        Measurement, Row,
+        etcd::{EtcdLoadClient, peer_name},
+    },
     cloud::{Cloud, Layout},
     etcd::{Etcd, free_ports},
     process::{self, Process},
@@ -30,22 +36,37 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Starts etcd and FlareDB alternately, `rounds` times each, with a fresh data directory.
-pub(super) async fn measure(dir: &Path, rounds: u32) -> Result<Row> {
-    let mut our_samples = Vec::new();
-    let mut peer_samples = Vec::new();
+/// Starts the products alternately, `rounds` times each, with a fresh data directory.
+pub(super) async fn measure(builds: &Builds, measures_etcd: bool, rounds: u32) -> Result<Vec<Row>> {
+    let mut ours = Vec::new();
+    let mut etcd_samples = Vec::new();
+    let mut previous_samples = Vec::new();
     for round in 0..rounds {
         tracing::info!(op = NAME, round, "measuring");
-        let dir = dir.join(format!("start-{round}"));
-        let layout = Layout { dns: false, ..Layout::default() };
-        let mut cloud = Cloud::prepare(&dir, layout)?;
-        peer_samples.push(measure_etcd(&cloud, &dir).await?);
-        our_samples.push(measure_flaredb(&mut cloud).await?);
+        if measures_etcd {
+            etcd_samples.push(measure_etcd(tempfile::tempdir()?.path()).await?);
+        }
+        ours.push(measure_flaredb(&builds.current, tempfile::tempdir()?.path()).await?);
+        if let Some(previous) = &builds.previous {
+            previous_samples.push(measure_flaredb(previous, tempfile::tempdir()?.path()).await?);
+        }
     }
-    Ok(Row::from_rounds(NAME, &peer_name()?, 1, &our_samples, &peer_samples))
+    let mut peers = Vec::new();
+    if measures_etcd {
+        peers.push((peer_name()?, etcd_samples));
+    }
+    if let Some(previous) = &builds.previous {
+        peers.push((previous.name.to_owned(), previous_samples));
+    }
+    Ok(rows(NAME, 1, &ours, &peers))
 }
 
-async fn measure_etcd(cloud: &Cloud, dir: &Path) -> Result<Measurement> {
+fn prepare(dir: &Path) -> Result<Cloud> {
+    Cloud::prepare(dir, Layout { dns: false, ..Layout::default() })
+}
+
+async fn measure_etcd(dir: &Path) -> Result<Measurement> {
+    let cloud = &prepare(dir)?;
     let started = Instant::now();
     let etcd = Etcd::launch(dir, &free_ports(1)?, Some(&cloud.certificates(1)))?;
     let url = etcd.urls().pop().context("etcd has no node")?;
@@ -58,19 +79,28 @@ async fn first_put(cloud: &Cloud, url: &str) -> Result<()> {
     EtcdLoadClient::writer(channel).put(0).await
 }
 
-async fn measure_flaredb(cloud: &mut Cloud) -> Result<Measurement> {
+async fn measure_flaredb(build: &Build, dir: &Path) -> Result<Measurement> {
+    let mut cloud = prepare(dir)?;
     let started = Instant::now();
-    cloud.start_node(0)?;
-    let cloud = &*cloud;
-    retry_until_ok(started, async || cloud.create_namespace(NAMESPACE).await).await?;
-    retry_until_ok(started, async || first_commit(cloud).await).await?;
+    cloud.start_node_from(0, &build.binary)?;
+    retry_until_ok(started, async || create_namespace(&cloud).await).await?;
+    retry_until_ok(started, async || first_commit(&cloud).await).await?;
     measurement_since(started, cloud.processes())
+}
+
+async fn create_namespace(cloud: &Cloud) -> Result<()> {
+    let channel = cloud.endpoint(&cloud.database_url(0), CALL_TIMEOUT)?.connect().await?;
+    let mut client = NamespacesClient::with_interceptor(channel, cloud.operator()?.bearer());
+    let mode = NamespaceMode::Strong.into();
+    let request = CreateNamespaceRequest { name: NAMESPACE.to_owned(), mode, ..Default::default() };
+    client.create_namespace(request).await?;
+    Ok(())
 }
 
 async fn first_commit(cloud: &Cloud) -> Result<()> {
     let channel = cloud.endpoint(&cloud.database_url(0), CALL_TIMEOUT)?.connect().await?;
     let mut client = KvCasClient::with_interceptor(channel, cloud.operator()?.bearer());
-    let writes = vec![put(0, Bytes::from(vec![b'v'; VALUE_BYTES]))];
+    let writes = vec![put(0)];
     client.commit(CommitRequest { namespace: NAMESPACE.to_owned(), writes, ..Default::default() }).await?;
     Ok(())
 }
