@@ -4,7 +4,7 @@
 //! A startup error is printed to stderr as one message, regardless of `[log]`. The exit code is 64 for usage
 //! and configuration errors, and 1 for failures at run time.
 
-use std::{env, num::NonZero, path::PathBuf, process::ExitCode, thread};
+use std::{path::PathBuf, process::ExitCode};
 
 use clap::{ArgMatches, Args, Command, FromArgMatches as _, value_parser};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -172,12 +172,10 @@ fn serve<S: Service>(args: ServeArgs) -> Result<(), Failure> {
     let config = load_config::<S>(args)?;
     telemetry::init(config.common().log, S::LOG_UNLESS_TOLD)?;
     open_files::raise();
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    if env::var_os("TOKIO_WORKER_THREADS").is_none() {
-        let cores = thread::available_parallelism().map_or(1, NonZero::get);
-        builder.worker_threads(cores.div_ceil(S::CORES_PER_WORKER.max(1)));
-    }
-    let runtime = builder.enable_all().build().map_err(|error| Failure::Start(error.into()))?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::Start(error.into()))?;
     let result = runtime.block_on(run_until_signal::<S>(config));
     // The drain has already reported unfinished tasks. Blocking work must not delay the exit.
     runtime.shutdown_background();

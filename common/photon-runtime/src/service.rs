@@ -35,9 +35,6 @@ pub trait Service: 'static {
     /// Default log filter directives, each followed by a comma. The configuration overrides them. Use them to
     /// silence libraries that log events which any client can trigger.
     const LOG_UNLESS_TOLD: &'static str = "";
-    /// The process has one async worker for this many cores, rounded up. A service that does much of its work on
-    /// other threads raises it, so that its workers wake each other less. `TOKIO_WORKER_THREADS` overrides it.
-    const CORES_PER_WORKER: usize = 1;
     /// The configuration, including the common sections. Its `Default` supplies the values that are not set.
     type Config: Serialize + DeserializeOwned + Default + HasCommon + Send + 'static;
 

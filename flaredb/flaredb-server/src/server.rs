@@ -50,8 +50,6 @@ pub struct FlareDb;
 
 impl Service for FlareDb {
     const NAME: &'static str = "flaredb";
-    /// The log, `apply`, flushes and compactions have threads of their own, and take half of a write's CPU time.
-    const CORES_PER_WORKER: usize = 2;
     type Config = Config;
 
     fn validate(config: &Config) -> Result<(), ConfigError> {
