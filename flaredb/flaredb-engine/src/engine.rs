@@ -28,6 +28,7 @@ const BLOCK_BYTES: usize = 16 << 10;
 /// A get that misses the cache reads, checks and decompresses a whole block.
 const RECORD_BLOCK_BYTES: usize = 4 << 10;
 /// This many index keys share their prefixes, so that the index of small blocks still fits the cache.
+const INDEX_RESTART_INTERVAL: i32 = 8;
 /// The share of a memtable that its filter takes.
 const MEMTABLE_FILTER_RATIO: f64 = 0.01;
 const MEMTABLE_BYTES: usize = 32 << 20;
@@ -280,6 +281,7 @@ fn family_options(name: &str, cache: &Cache, small_disk: bool) -> Result<rocksdb
         blocks.set_whole_key_filtering(false);
         options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
         blocks.set_block_size(RECORD_BLOCK_BYTES);
+        blocks.set_index_block_restart_interval(INDEX_RESTART_INTERVAL);
     }
     if name == IDS {
         // Nearly every id is new, so its lookup need not search the memtables.
