@@ -78,6 +78,9 @@ struct Comparison<'a> {
 
 /// Measures the selected rows.
 pub(super) async fn measure(options: &Options, builds: &Builds, measures_etcd: bool) -> Result<Vec<Row>> {
+    if options.filter.is_empty() {
+        limits::measure(&builds.current, options).await?;
+    }
     let mut comparison = Comparison { options, builds, measures_etcd, rows: Vec::new() };
     if comparison.is_selected(start::NAME) {
         comparison.rows = start::measure(builds, measures_etcd, options.rounds).await?;
@@ -94,9 +97,6 @@ pub(super) async fn measure(options: &Options, builds: &Builds, measures_etcd: b
         let trial =
             Trial { rounds: 1, seconds: LONG_SECONDS, ..Trial::new(options, Operation::Put, clients) };
         comparison.measure_cases(trial, &[LONG_PUT]).await?;
-    }
-    if options.filter.is_empty() {
-        limits::measure(&builds.current, options).await?;
     }
     Ok(comparison.rows)
 }

@@ -148,7 +148,10 @@ impl Trial {
         let status = Command::new("sync").arg("--file-system").arg(dir).status()?;
         ensure!(status.success(), "sync failed: {status}");
         settle(pids).await?;
-        load::run_rounds(clients, self.rounds, self.seconds, || usage(dir, pids)).await
+        let rounds = load::run_rounds(clients, self.rounds, self.seconds, || usage(dir, pids)).await?;
+        let rates: Vec<f64> = rounds.iter().map(|round| round.rate.round()).collect();
+        tracing::info!(?rates, "measured");
+        Ok(rounds)
     }
 
     fn round(self) -> Round {
