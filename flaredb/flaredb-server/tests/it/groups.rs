@@ -98,6 +98,12 @@ async fn replace_leader_inside_a_group(is_delivered: bool) -> usize {
             nodes.restart(follower);
         }
     }
+    // An earlier write would be redirected to the paused leader, and wait until the stream's connection expires.
+    for follower in followers {
+        let client = nodes.client(&[follower]);
+        wait_for("there is a new leader", async || (leader_index(&client).await != leader).then_some(()))
+            .await;
+    }
     let survivors = nodes.client(&followers);
     wait_for("a new leader writes", async || survivors.cas_put("notes", "later", "v", 0).await.ok()).await;
     nodes.resume(leader);
