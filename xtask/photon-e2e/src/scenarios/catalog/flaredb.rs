@@ -19,7 +19,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb  2310 faults::twenty_million_records_survive_slow_reads_and_a_replacement "root ip nft curl" exclusive,
     Full Flaredb    28 leaders::no_write_is_lost_when_the_leader_is_killed_twenty_times_under_64_writers "" timed exclusive,
     Full Flaredb    21 mixed_versions::mixed_cluster_elects_transfers_changes_members_and_sends_snapshots "root ip curl git jq" exclusive,
-    Full Flaredb    60 rolling_upgrade::flaredb_of_0_4_and_of_today_share_a_cluster_under_load "git" exclusive,
+    Full Flaredb    21 rolling_upgrade::flaredb_of_0_4_and_of_today_share_a_cluster_under_load "git" exclusive,
     Full Flaredb    97 overload::tenfold_overload_is_shed_without_losing_throughput "" timed exclusive,
     Full Flaredb   349 replaced_disks::flaredb_loses_nothing_when_a_hundred_disks_are_replaced "",
     Full Flaredb    31 replaced_disks::node_survives_twenty_kills_during_snapshot_install "",
