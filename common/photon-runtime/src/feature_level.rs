@@ -4,12 +4,8 @@
 //! every call. No level is stored, so a downgrade or a restore cannot leave a stale one behind. A node that
 //! is down blocks the caller until it returns or is removed. Servers wait on a [`FeatureGate`].
 //!
-//! | level | meaning |
-//! | --- | --- |
-//! | 0 | version 0.1.0, which reports no level |
-//! | 1 | reports its commit and feature level |
-//! | 2 | [`PROJECT_ISOLATION`] |
-//! | 3 | [`INSTANCE_PROTECTION`] |
+//! Version 0.1.0 reports no level, which counts as 0. Level 1 only adds the report. Each later level has a
+//! constant. From [`RELEASE_0_5`] on, all changes of a release share one level.
 
 mod gate;
 mod prober;
@@ -28,7 +24,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 pub use self::gate::FeatureGate;
 pub use crate::levels::{
     APPLICATIONS, CURRENT, DISASTER_RECOVERY, FAILOVER_CAPACITY, INSTANCE_PROTECTION, LAN_NETWORKS,
-    OBJECT_PLACEMENT, OWNERS, PROJECT_ISOLATION, SECRET_ROTATION, USER_CREDENTIALS, USERS,
+    OBJECT_PLACEMENT, OWNERS, PROJECT_ISOLATION, RELEASE_0_5, SECRET_ROTATION, USER_CREDENTIALS, USERS,
 };
 use crate::{BoxError, ClientTls, errors::chain, health::PROCESS_METADATA, read_text, roster::Roster};
 

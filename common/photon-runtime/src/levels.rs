@@ -1,7 +1,7 @@
 //! The numbers of the [feature levels](crate::feature_level).
 
-/// The feature level of this build. Raise it with each change that must wait for all nodes.
-pub const CURRENT: u32 = USER_CREDENTIALS;
+/// The feature level of this build. A release raises it at most once.
+pub const CURRENT: u32 = RELEASE_0_5;
 
 /// The level that adds the system project, name ownership, shared ports, closed nodes, project budgets and
 /// tunnel encryption.
@@ -40,3 +40,6 @@ pub const OWNERS: u32 = 11;
 
 /// The level that adds owners of credentials, members' tokens, invitations and second factors.
 pub const USER_CREDENTIALS: u32 = 12;
+
+/// The level of all changes in release 0.5 that must wait for all nodes.
+pub const RELEASE_0_5: u32 = 13;

@@ -58,7 +58,7 @@ async fn status_lists_processes_and_fails_if_any_is_not_ready() {
             "health": "not_ready",
             "version": "VERSION",
             "commit": null,
-            "feature_level": 12,
+            "feature_level": 13,
             "applied": null,
             "lag": null,
             "why": "metadata: no answer for 31 s"
