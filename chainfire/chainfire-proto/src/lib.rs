@@ -7,7 +7,8 @@
 //! ```
 //! use chainfire_proto::{KeyRange, etcdserverpb::RangeRequest};
 //!
-//! let request = RangeRequest { key: "/a/".into(), range_end: "/a0".into(), ..RangeRequest::default() };
+//! // With `..Default::default()`, this still compiles when the message gains a field.
+//! let request = RangeRequest { key: "/a/".into(), range_end: "/a0".into(), ..Default::default() };
 //! let range = KeyRange::new(request.key, request.range_end);
 //! assert!(range.contains(b"/a/b"));
 //! assert_eq!(range, KeyRange::prefix("/a/"));

@@ -42,7 +42,8 @@ pub(crate) async fn run(args: &[String], output: &mut impl io::Write) -> Result<
     let request = CreateNamespaceRequest {
         name: "example-cache".to_owned(),
         mode: NamespaceMode::Eventual.into(),
-        ..CreateNamespaceRequest::default()
+        // Keeps this program compiling when a later release adds a field to the message.
+        ..Default::default()
     };
     let namespace = client.namespaces().create(request).await?;
     let mut cache = client.namespace(&namespace.name);
