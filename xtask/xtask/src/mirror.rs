@@ -22,7 +22,7 @@ use crate::progress;
 /// Excludes files that are too large to be sources, such as disk images in the checkout.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 /// Top-level directories that have sources but no crate.
-const SOURCE_DIRS: [&str; 6] = [".cargo", ".ci", ".config", "docs", "examples", "nix"];
+const SOURCE_DIRS: [&str; 5] = [".cargo", ".ci", "docs", "examples", "nix"];
 /// Above this, rustc's incremental caches are deleted. One build of everything leaves less than half of it.
 const INCREMENTAL_BYTES_MAX: u64 = 30 << 30;
 
