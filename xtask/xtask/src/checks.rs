@@ -136,7 +136,8 @@ fn test_stages(options: &Options) -> Vec<Stage> {
         stage("tests", true, &[], Suite("crate tests", crates::run)),
         stage("doc tests", is_full_run, &[], Check(|_| cargo::doc_tests())),
         stage("simulation", runs_simulation, &[], Check(simulation)),
-        stage("api", checks_api, &[needs::SEMVER_CHECKS, "git"], Check(|_| api::check())),
+        stage("api programs", checks_api, &["git"], Check(|_| api::check_programs())),
+        stage("api items", checks_api, &[needs::SEMVER_CHECKS, "git"], Check(|_| api::check_items())),
         stage("e2e", runs_scenarios, &[], Suite("scenarios", scenarios::run)),
         stage(
             "planted",

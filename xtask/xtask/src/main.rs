@@ -12,6 +12,7 @@ mod mirror;
 mod peers;
 mod progress;
 mod relay;
+mod release;
 mod rocksdb;
 mod setup;
 mod tidy;
@@ -96,7 +97,7 @@ enum Command {
     /// Check the workspace's rules: dependencies between crates, licences, sources and files. Also check that
     /// no released message, flag or setting was removed.
     Tidy {
-        /// Record the current messages as released, so that later versions must keep them.
+        /// Record the current messages, flags, settings, crates and feature level as released.
         #[arg(long)]
         record: bool,
     },

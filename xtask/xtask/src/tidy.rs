@@ -13,13 +13,12 @@ mod settings;
 mod supply;
 mod targets;
 
-use std::process::Command;
+use std::{path::Path, process::Command};
 
 use anyhow::{Result, ensure};
 use xtask::needs;
 
-pub(crate) use self::released::record;
-use crate::{progress, workspace};
+use crate::{progress, release, workspace};
 
 /// The compiler version is pinned, because another would produce different eBPF objects.
 pub(crate) const EBPF_NEEDS: &[&str] = &["clang-14", "llvm-strip-14", "/usr/include/bpf/bpf_helpers.h"];
@@ -46,10 +45,17 @@ pub(crate) fn workspace_rules() -> Result<()> {
     findings.extend(supply::check(&metadata)?);
     findings.extend(files::check(workspace::root())?);
     findings.extend(manual::check(workspace::root())?);
+    findings.extend(release::check(workspace::root(), &metadata)?);
     findings.extend(released::check(workspace::root())?);
     findings.extend(settings::check(workspace::root())?);
     findings.extend(targets::check(&metadata)?);
     report(&findings)
+}
+
+/// Records the current messages, flags, settings, crates and feature level as released.
+pub(crate) fn record(root: &Path) -> Result<()> {
+    release::record(root, &workspace::metadata()?)?;
+    released::record(root)
 }
 
 /// The committed eBPF objects match their sources.

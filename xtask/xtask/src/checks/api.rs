@@ -1,11 +1,13 @@
-//! Compares the Rust API of every library with the last release, using `cargo-semver-checks`.
+//! Checks that Rust programs written against the last release still compile. Internal crates are skipped.
 //!
-//! On its own, the tool builds each crate separately. Here it gets rustdoc JSON from one workspace build per
-//! side, and the release's JSON is cached.
+//! [`check_programs`] compiles the release's own tests and examples. [`check_items`] compares every public item
+//! with the release, using `cargo-semver-checks`. On its own, that tool builds each crate separately. Here it
+//! gets rustdoc JSON from one workspace build per side, and the release's JSON is cached.
 
 mod facade;
 mod findings;
 mod fixture;
+mod programs;
 
 use std::{
     fs,
@@ -14,25 +16,33 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use cargo_metadata::MetadataCommand;
+use cargo_metadata::{MetadataCommand, Package};
 use tempfile::TempDir;
 use xtask::{cache, process::output};
 
-use crate::{progress, workspace};
+use crate::{progress, release, workspace};
 
 /// The commit of the last release, and the start of its heading in the changelog.
 const BASELINE_COMMIT: &str = "2be3872777227ebf7bfb55ddf073c4e0c0f22b1b";
 const BASELINE_HEADING: &str = "## 0.4.0";
 
-/// Test tooling and parts of the CLI, whose APIs are not released.
-const INTERNAL_LIBRARIES: [&str; 3] = ["photon_backup", "photon_client", "xtask"];
+/// Compiles the last release's integration tests and examples against today's crates.
+pub(super) fn check_programs() -> Result<()> {
+    fixture::check_programs().context("the API check failed its self-test")?;
+    let libraries = programs::build_libraries(super::cargo::check_command()?, workspace::root())?;
+    let source = unpack_baseline()?;
+    programs::check(source.path(), &release::crates(workspace::root())?, &libraries)
+}
 
-pub(super) fn check() -> Result<()> {
-    fixture::check().context("the API check failed its self-test")?;
+/// Compares the public items of every released library with the last release.
+pub(super) fn check_items() -> Result<()> {
+    fixture::check_items().context("the API check failed its self-test")?;
     let changelog = fs::read_to_string(workspace::root().join("CHANGELOG.md"))?;
     let notes = findings::upgrade_notes(&changelog, BASELINE_HEADING)?;
     let baseline = baseline()?;
-    let current = document(super::cargo::doc_command()?, workspace::root(), &workspace::target())?;
+    let libraries = libraries(workspace::root(), |package| !release::is_internal(package))?;
+    let cargo = super::cargo::doc_command()?;
+    let current = document(cargo, workspace::root(), &workspace::target(), &libraries)?;
     compare(&baseline, current.path(), &notes)
 }
 
@@ -49,7 +59,9 @@ fn baseline() -> Result<PathBuf> {
     cargo.args(["doc", "--locked", "--workspace", "--no-deps", "--document-private-items"]);
     // Cargo keeps separate artifacts per wrapper, so the release's crates never replace the current ones.
     cargo.env("RUSTC_WORKSPACE_WRAPPER", "env");
-    let files = document(cargo, source.path(), &workspace::target())?;
+    let crates = release::crates(workspace::root())?;
+    let libraries = libraries(source.path(), |package| crates.contains(package.name.as_str()))?;
+    let files = document(cargo, source.path(), &workspace::target(), &libraries)?;
     fs::rename(files.path(), &cached)?;
     Ok(cached)
 }
@@ -72,11 +84,10 @@ fn unpack_baseline() -> Result<TempDir> {
     Ok(source)
 }
 
-/// Runs a `cargo doc` command in `source`, and returns a directory with one JSON file per library.
-fn document(mut cargo: Command, source: &Path, target: &Path) -> Result<TempDir> {
-    let libraries = libraries(source)?;
+/// Runs a `cargo doc` command in `source`, and returns a directory with a JSON file for each of `libraries`.
+fn document(mut cargo: Command, source: &Path, target: &Path, libraries: &[String]) -> Result<TempDir> {
     let doc_dir = target.join("doc");
-    for library in &libraries {
+    for library in libraries {
         // Cargo may skip a crate whose HTML page exists.
         let page = doc_dir.join(library).join("index.html");
         if page.exists() {
@@ -99,11 +110,11 @@ fn document(mut cargo: Command, source: &Path, target: &Path) -> Result<TempDir>
     Ok(files)
 }
 
-fn libraries(source: &Path) -> Result<Vec<String>> {
+/// Returns the names of the libraries of the chosen packages in `source`.
+fn libraries(source: &Path, is_chosen: impl Fn(&Package) -> bool) -> Result<Vec<String>> {
     let metadata = MetadataCommand::new().current_dir(source).no_deps().exec()?;
-    let targets = metadata.packages.into_iter().flat_map(|package| package.targets);
-    let names = targets.filter(|target| target.is_lib()).map(|target| target.name);
-    Ok(names.filter(|name| !INTERNAL_LIBRARIES.contains(&name.as_str())).collect())
+    let targets = metadata.packages.into_iter().filter(is_chosen).flat_map(|package| package.targets);
+    Ok(targets.filter(|target| target.is_lib()).map(|target| target.name).collect())
 }
 
 /// Fails with every breaking change that the upgrade notes do not permit.
@@ -116,7 +127,7 @@ fn compare(baseline: &Path, current: &Path, notes: &str) -> Result<()> {
         let library = file.file_stem().unwrap_or_default().to_string_lossy();
         progress::set_status(format!("{index}/{}: {library}", entries.len()));
         if !file.exists() {
-            breaks.push(format!("{library}: the crate was removed"));
+            breaks.push(format!("{library}: the crate was removed or made internal"));
             continue;
         }
         for finding in facade::collect(&library, &entry.path(), &file)? {

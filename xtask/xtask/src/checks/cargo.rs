@@ -63,10 +63,22 @@ pub(super) fn docs() -> Result<()> {
 
 /// `cargo doc` for the workspace, reusing clippy's artifacts.
 pub(super) fn doc_command() -> Result<Command> {
+    let mut cargo = cargo_with_clippy_driver()?;
+    cargo.args(["doc", "--locked", "--workspace", "--no-deps", OPTIONAL_PARTS, "--document-private-items"]);
+    Ok(cargo)
+}
+
+/// `cargo check` for all targets of the workspace, reusing clippy's artifacts.
+pub(super) fn check_command() -> Result<Command> {
+    let mut cargo = cargo_with_clippy_driver()?;
+    cargo.args(["check", "--locked", "--workspace", "--all-targets", OPTIONAL_PARTS]);
+    Ok(cargo)
+}
+
+fn cargo_with_clippy_driver() -> Result<Command> {
     let mut cargo = workspace::cargo()?;
     if let Some(driver) = clippy_driver() {
         cargo.env("RUSTC_WORKSPACE_WRAPPER", driver).env("CLIPPY_ARGS", CLIPPY_ARGS);
     }
-    cargo.args(["doc", "--locked", "--workspace", "--no-deps", OPTIONAL_PARTS, "--document-private-items"]);
     Ok(cargo)
 }

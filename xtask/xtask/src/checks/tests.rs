@@ -38,7 +38,7 @@ fn test_still_runs_a_static_check_by_name() {
 
 #[test]
 fn only_the_full_tier_checks_the_api() {
-    assert!(selected("--tier full").unwrap().contains(&"api"));
+    assert_eq!(selected("--tier full --stage api").unwrap(), ["api programs", "api items"]);
     assert!(selected("--stage api").is_err());
 }
 
