@@ -181,7 +181,7 @@ impl ReplaceMembers<'_> {
             return Ok(());
         }
         transaction.restrict_monitor(address, &current, &mut record).await?;
-        transaction.ensure_monitor_allowed(spec, &record).await?;
+        transaction.ensure_monitor_allowed(spec, &record, transaction.privileges).await?;
         let record = MemberRecord { stamp: transaction.restamp(&current.stamp), ..record };
         Ok(transaction.records.replace(key, version, &record)?)
     }

@@ -16,7 +16,7 @@ use crate::{
         networks::GroupRecord,
         records::{BalancerRecord, MemberRecord, PoolRecord},
     },
-    spec::{self, InvalidField, quoted},
+    spec::{self, InvalidField, Privileges, quoted},
 };
 
 const GROUPS_MAX: usize = 16;
@@ -37,11 +37,12 @@ impl Change for SyncGuests {
 }
 
 impl Transaction<'_, '_> {
-    /// Resolves and validates a new member.
+    /// Resolves and validates a new member, for a user with `privileges`.
     pub(super) async fn resolve_member(
         &mut self,
         pool: Uuid,
         requested: &MemberSpec,
+        privileges: Privileges<'_>,
     ) -> Result<(SocketAddr, MemberRecord), EditError> {
         let mut spec = requested.clone();
         let mut guest = None;
@@ -65,7 +66,7 @@ impl Transaction<'_, '_> {
         }
         let is_implied = !(has_subnet || has_port || has_instance);
         if is_implied {
-            spec::member(&spec, None, self.privileges)?;
+            spec::member(&spec, None, privileges)?;
             spec.subnet = self.implied_subnet(pool, &spec).await?.unwrap_or_default();
         }
         if !is_implied || !spec.subnet.is_empty() {
@@ -85,12 +86,12 @@ impl Transaction<'_, '_> {
                 return Err(EditError::Service(code, format!("PrismNET: {}", resolution.error)));
             }
         }
-        let (address, record) = spec::member(&spec, None, self.privileges)?;
+        let (address, record) = spec::member(&spec, None, privileges)?;
         if guest.is_none() {
-            self.ensure_reachable("address", address.ip()).await?;
+            self.ensure_reachable("address", address.ip(), privileges).await?;
         }
-        let record = MemberRecord { guest, is_restricted: !self.privileges.is_operator, ..record };
-        self.ensure_monitor_allowed(&spec, &record).await?;
+        let record = MemberRecord { guest, is_restricted: !privileges.is_operator, ..record };
+        self.ensure_monitor_allowed(&spec, &record, privileges).await?;
         Ok((address, record))
     }
 

@@ -1,12 +1,13 @@
-//! Members given by host name. Each resolved address becomes an ordinary member, and passes the same checks
-//! as an address that the author entered.
+//! Members given by host name. Each resolved address becomes an ordinary member.
+//!
+//! An address passes the same checks as if the user who added the name had entered it. The author of the
+//! transaction does not count: it is usually the reconciler, which resolves the names again periodically.
 //!
 //! A new address copies the settings of the name's other members. While the name has none, the pool's record
 //! keeps them, so a drained or backup host stays so.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    mem,
     net::{Ipv4Addr, SocketAddr},
 };
 
@@ -21,7 +22,7 @@ use crate::{
         records::{MemberRecord, PoolRecord},
     },
     resolver,
-    spec::{self, InvalidField, quoted},
+    spec::{self, InvalidField, Privileges, quoted},
 };
 
 const HOSTS_MAX: usize = 16;
@@ -32,6 +33,13 @@ pub(crate) struct SyncHost<'a> {
     pub(crate) pool: Uuid,
     pub(crate) host: &'a HostRecord,
     pub(crate) addresses: BTreeSet<SocketAddr>,
+}
+
+struct SyncOutcome {
+    /// The settings for later addresses.
+    template: Option<MemberRecord>,
+    /// Why an address was left out.
+    rejection: Option<InvalidField>,
 }
 
 impl Change for SyncHost<'_> {
@@ -45,7 +53,7 @@ impl Change for SyncHost<'_> {
         };
         let host = record.hosts[index].clone();
         let sync = SyncHost { pool: self.pool, host: &host, addresses: self.addresses.clone() };
-        let (template, rejection) = transaction.sync_host(&record, &sync).await?;
+        let SyncOutcome { template, rejection } = transaction.sync_host(&record, &sync).await?;
         record.hosts[index].template = template.map(Box::new);
         // Rewritten, so that a concurrent change of the host name conflicts and sees the new members.
         if !transaction.new_members.is_empty() || record.hosts[index] != host {
@@ -60,6 +68,7 @@ impl Change for SyncHost<'_> {
 }
 
 impl HostRecord {
+    /// Whether a member was created for an address of this host name.
     pub(crate) fn owns(&self, address: SocketAddr, member: &MemberRecord) -> bool {
         member.host.as_ref() == Some(&self.name) && address.port() == self.port
     }
@@ -78,6 +87,7 @@ impl HostRecord {
     }
 }
 
+/// Returns the normalized name and the port.
 fn parse(field: &str, spec: &MemberHost) -> Result<(String, u16), InvalidField> {
     let name = spec.host.strip_suffix('.').unwrap_or(&spec.host).to_ascii_lowercase();
     if !spec::is_host_name(&name.replace('_', "a")) {
@@ -199,19 +209,20 @@ impl Transaction<'_, '_> {
                     format!("a host name that the nodes can resolve ({error})"),
                 )
             })?;
-            if let (_, Some(rejection)) = self.sync_host(record, &SyncHost { pool, host, addresses }).await? {
+            let outcome = self.sync_host(record, &SyncHost { pool, host, addresses }).await?;
+            if let Some(rejection) = outcome.rejection {
                 return Err(rejection.into());
             }
         }
         Ok(())
     }
 
-    /// Returns the settings for later addresses, and why an address was left out.
+    /// Deletes and adds members until the host name has exactly the permitted ones of `sync.addresses`.
     async fn sync_host(
         &mut self,
         record: &PoolRecord,
         sync: &SyncHost<'_>,
-    ) -> Result<(Option<MemberRecord>, Option<InvalidField>), EditError> {
+    ) -> Result<SyncOutcome, EditError> {
         self.ensure_pool_not_deleting(sync.pool, record)?;
         let (members, versions) = self.stored_members(sync.pool).await?;
         let owned = || members.iter().filter(|(address, member)| sync.host.owns(**address, member));
@@ -239,10 +250,10 @@ impl Transaction<'_, '_> {
                 Err(error) => return Err(error),
             }
         }
-        Ok((template, rejection))
+        Ok(SyncOutcome { template, rejection })
     }
 
-    /// Builds the member for an address, checked with the permissions of the user who added the host name.
+    /// Builds the member for an address, checked with the privileges of the user who added the host name.
     async fn host_member(
         &mut self,
         record: &PoolRecord,
@@ -255,10 +266,8 @@ impl Transaction<'_, '_> {
             protocol_port: Some(address.port().into()),
             ..MemberSpec::default()
         };
-        let is_operator = mem::replace(&mut self.privileges.is_operator, !sync.host.is_restricted);
-        let resolved = Box::pin(self.resolve_member(sync.pool, &spec)).await;
-        self.privileges.is_operator = is_operator;
-        let (_, member) = resolved?;
+        let privileges = Privileges { is_operator: !sync.host.is_restricted, ..self.privileges };
+        let (_, member) = Box::pin(self.resolve_member(sync.pool, &spec, privileges)).await?;
         self.ensure_no_loop(record.balancer, sync.pool, address, &member).await?;
         Ok(MemberRecord { host: spec.name, ..member })
     }

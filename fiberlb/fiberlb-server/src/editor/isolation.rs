@@ -18,7 +18,7 @@ use crate::{
         keys::{self, Kind},
         records::{BalancerRecord, ListenerRecord, MemberRecord, NodeRecord, PortRecord},
     },
-    spec::InvalidField,
+    spec::{InvalidField, Privileges},
 };
 
 impl Transaction<'_, '_> {
@@ -40,9 +40,14 @@ impl Transaction<'_, '_> {
             || self.node_addresses.as_ref().is_some_and(|nodes| nodes.contains(&address)))
     }
 
-    /// Checks that the author may send traffic to an address that is outside PrismNET's subnets.
-    pub(super) async fn ensure_reachable(&mut self, field: &str, address: IpAddr) -> Result<(), EditError> {
-        if self.privileges.is_operator {
+    /// Checks that a user with `privileges` may send traffic to an address that is outside PrismNET's subnets.
+    pub(super) async fn ensure_reachable(
+        &mut self,
+        field: &str,
+        address: IpAddr,
+        privileges: Privileges<'_>,
+    ) -> Result<(), EditError> {
+        if privileges.is_operator {
             return Ok(());
         }
         let pools: AddressPools = self.current(keys::ADDRESS_POOLS).await?.unwrap_or_default();
@@ -78,17 +83,18 @@ impl Transaction<'_, '_> {
         is_allowed.then_some(()).ok_or_else(forbidden)
     }
 
-    /// Checks that the author may use the member's monitor address, if `spec` sets one.
+    /// Checks that a user with `privileges` may use the member's monitor address, if `spec` sets one.
     pub(super) async fn ensure_monitor_allowed(
         &mut self,
         spec: &MemberSpec,
         member: &MemberRecord,
+        privileges: Privileges<'_>,
     ) -> Result<(), EditError> {
         let Some(address) = member.monitor_address.filter(|_| spec.monitor_address.is_some()) else {
             return Ok(());
         };
         let Some(guest) = member.guest else {
-            return self.ensure_reachable("monitor_address", address).await;
+            return self.ensure_reachable("monitor_address", address, privileges).await;
         };
         let query = MemberQuery {
             subnet: guest.subnet.to_string(),
@@ -125,7 +131,7 @@ impl Transaction<'_, '_> {
         if is_redirected && !self.privileges.is_operator && !member.is_restricted && member.guest.is_none() {
             for ip in BTreeSet::from([address.ip(), target.ip()]) {
                 self.privileges.parse_member_address("monitor_address", &ip.to_string())?;
-                self.ensure_reachable("monitor_address", ip).await?;
+                self.ensure_reachable("monitor_address", ip, self.privileges).await?;
             }
             member.is_restricted = true;
         }

@@ -62,7 +62,7 @@ impl Change for UpdateMember<'_> {
         let (address, mut record) =
             spec::member(self.spec, Some((self.slot.address, previous.clone())), transaction.privileges)?;
         transaction.restrict_monitor(address, &previous, &mut record).await?;
-        transaction.ensure_monitor_allowed(self.spec, &record).await?;
+        transaction.ensure_monitor_allowed(self.spec, &record, transaction.privileges).await?;
         let record = MemberRecord { stamp, ..record };
         let key = keys::member(transaction.project, self.slot.pool, self.slot.address);
         transaction.records.replace(key, version, &record)?;

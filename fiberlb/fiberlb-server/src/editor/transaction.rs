@@ -306,7 +306,7 @@ impl<'a, 's> Transaction<'a, 's> {
         pool: Uuid,
         spec: &MemberSpec,
     ) -> Result<(SocketAddr, MemberRecord), EditError> {
-        let (address, record) = Box::pin(self.resolve_member(pool, spec)).await?;
+        let (address, record) = Box::pin(self.resolve_member(pool, spec, self.privileges)).await?;
         self.insert_member(pool, address, record)
     }
 
