@@ -1,4 +1,13 @@
-//! The operator API for capacity, the scheme and maintenance. Every answer comes from a new survey.
+//! The operator API for capacity, the scheme and maintenance.
+//!
+//! Each call takes a new [`Survey`], which asks every disk for its totals. A survey has two parts:
+//! - `view` holds the cluster's records: its disks, their nodes' addresses, the scheme and the maintenance.
+//! - `model` adds the disks' totals, and computes health and the effect of failures. It identifies a disk by
+//!   its index in `view.ids`.
+//!
+//! Totals suffice for a placement group whose disks hold the same blocks. The blocks of other groups must be
+//! listed, which gives a [`Census`]. If that takes too long, the status is an estimate, and the calls that
+//! predict a loss fail.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -19,7 +28,7 @@ use crate::{
     },
     storage::{
         blocks::Blocks,
-        placement::{Census, ErasureCode, Obstacle, Scheme},
+        placement::{Census, ErasureCode, Health, Obstacle, Scheme},
         survey::{CensusCache, Survey, UNCOUNTED},
     },
 };
@@ -29,18 +38,21 @@ const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
 /// How long a request for maintenance waits for a node that has just returned.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(4);
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(500);
+/// Predicts a rebuild for the data that is stored now, without a margin for growth.
+const CURRENT_DATA_PERCENT: u64 = 100;
 
 /// Implements the `Placement` gRPC service.
 #[derive(Debug)]
 pub(crate) struct PlacementApi {
     pub(crate) blocks: Blocks,
+    /// Opens when all nodes understand the cloud-wide scheme and recorded maintenance.
     gate: FeatureGate,
-    census: CensusCache,
+    census_cache: CensusCache,
 }
 
 impl PlacementApi {
     pub(crate) fn new(blocks: Blocks, gate: FeatureGate) -> Self {
-        Self { blocks, gate, census: CensusCache::default() }
+        Self { blocks, gate, census_cache: CensusCache::default() }
     }
 
     async fn survey(&self) -> Result<Survey, Status> {
@@ -51,7 +63,12 @@ impl PlacementApi {
         Ok(survey)
     }
 
-    /// Extrapolates the progress since an earlier survey.
+    /// Lists the blocks of the placement groups whose totals do not tell how well they are protected.
+    async fn census(&self, survey: &Survey) -> Census {
+        self.census_cache.census(&self.blocks, survey).await
+    }
+
+    /// Estimates the time until repair is done, from its progress since an earlier survey. `None` without progress.
     async fn remaining_s(&self, earlier: &Survey, taken_at: Instant) -> Option<u64> {
         let pending_bytes = |survey: &Survey| survey.model.health(&Census::new()).pending_bytes;
         sleep_until(taken_at + PROGRESS_PERIOD).await;
@@ -61,38 +78,23 @@ impl PlacementApi {
         u64::try_from(remaining_ms.div_ceil(1_000)).ok()
     }
 
-    /// Checks that all data is readable without the `absent` disks.
+    /// Checks that all data is readable without the `absent` disks, which include those of the node at `address`.
     async fn check_absence(&self, survey: &Survey, absent: &[usize], address: &str) -> Result<(), Status> {
         let Survey { view, model, .. } = survey;
         // The only node of a cloud has no way to keep its objects available.
         if view.disks_at(address).len() == view.ids.len() {
             return Ok(());
         }
-        let census = self.census.census(&self.blocks, survey).await;
+        let census = self.census(survey).await;
         let loss = model.loss(&census, absent);
-        if loss.unreadable_bytes == 0 && !loss.affects_new_data {
-            return if model.is_counted(&census) {
-                Ok(())
-            } else {
-                Err(Status::failed_precondition(UNCOUNTED))
-            };
+        if loss.unreadable_bytes > 0 || loss.affects_new_data {
+            return Err(unreadable_error(survey, absent, address));
         }
-        let unavailable =
-            (0..view.ids.len()).filter(|disk| absent.contains(disk) || !model.disks[*disk].responds());
-        let others: BTreeSet<_> =
-            unavailable.map(|disk| view.address_of(disk)).filter(|other| *other != address).collect();
-        let fix = match Vec::from_iter(others).join(", ") {
-            others if others.is_empty() => {
-                "wait until `photon storage status` shows no degraded data".to_owned()
-            }
-            others => format!("first bring back the nodes that are off or in maintenance: {others}"),
-        };
-        Err(Status::failed_precondition(format!(
-            "without this node, some objects would be unreadable; {fix}"
-        )))
+        ensure_complete(&census, survey)
     }
 
-    /// Returns false after a concurrent change, which the next attempt then takes into account.
+    /// Adds a node's disks to the record of maintenance, or removes them. Returns false after a concurrent change
+    /// of the record, which the next attempt then takes into account.
     async fn try_set_maintenance(&self, request: &SetMaintenanceRequest) -> Result<bool, Status> {
         let cluster = self.blocks.disks().cluster();
         let stored = cluster.get::<MaintenanceRecord>(keys::MAINTENANCE).await;
@@ -100,30 +102,64 @@ impl PlacementApi {
         let record = record.unwrap_or_default();
         let survey = self.survey().await?;
         let view = &survey.view;
-        let own = view.disks_at(&request.address);
-        let mut absent: Vec<_> = (0..view.ids.len()).collect();
-        absent.retain(|disk| !own.contains(disk) && record.disks.contains(&view.ids[*disk].to_string()));
-        if !request.is_cancelled && !own.is_empty() {
-            absent.extend(own);
+        let node_disks = view.disks_at(&request.address);
+        let is_in_maintenance = |disk: usize| record.disks.contains(&view.ids[disk].to_string());
+        let other_disks = (0..view.ids.len()).filter(|disk| !node_disks.contains(disk));
+        let mut absent: Vec<_> = other_disks.filter(|disk| is_in_maintenance(*disk)).collect();
+        if !request.is_cancelled && !node_disks.is_empty() {
+            absent.extend(node_disks);
             self.check_absence(&survey, &absent, &request.address).await?;
-            // A node of an earlier release could handle the end of the maintenance, and would leave the record.
+            // Record nothing during an upgrade: an older node may get the call that ends the maintenance,
+            // and would not clear the record.
             if view.scheme.is_none() && !self.gate.is_open() {
                 return Ok(true);
             }
         }
         let disks: BTreeSet<_> = absent.iter().map(|disk| view.ids[*disk]).collect();
         let updated = MaintenanceRecord { disks: disks.iter().map(ToString::to_string).collect() };
-        if updated != record
-            && !cluster
-                .put(keys::MAINTENANCE, version, &updated)
-                .await
-                .map_err(|error| store_status(&error))?
-        {
-            return Ok(false);
+        if updated != record {
+            let is_stored = cluster.put(keys::MAINTENANCE, version, &updated).await;
+            if !is_stored.map_err(|error| store_status(&error))? {
+                return Ok(false);
+            }
         }
         cluster.await_view(|view| view.maintenance == disks).await;
         Ok(true)
     }
+}
+
+/// Returns the warnings of the storage status, each with its fix.
+fn warnings(survey: &Survey, health: &Health) -> Vec<String> {
+    let findings = findings(survey, health);
+    let mut warnings: Vec<_> =
+        findings.iter().map(|finding| format!("{}; {}", finding.problem, finding.fix)).collect();
+    if health.is_estimate {
+        warnings.push("the disks differ in many blocks, so these figures are estimates; for exact ones: photon storage doctor".to_owned());
+    } else if health.fragment_bytes > 0 {
+        warnings.push("some blocks have too few shards, from unfinished uploads or lost objects; to tell which: photon storage doctor".to_owned());
+    }
+    warnings
+}
+
+/// Returns the error for a maintenance of the node at `address` that would make data unreadable.
+fn unreadable_error(survey: &Survey, absent: &[usize], address: &str) -> Status {
+    let Survey { view, model, .. } = survey;
+    let is_unavailable = |disk: &usize| absent.contains(disk) || !model.disks[*disk].responds();
+    let unavailable_disks = (0..view.ids.len()).filter(is_unavailable);
+    let mut other_nodes: BTreeSet<_> = unavailable_disks.map(|disk| view.address_of(disk)).collect();
+    other_nodes.remove(address);
+    let fix = if other_nodes.is_empty() {
+        "wait until `photon storage status` shows no degraded data".to_owned()
+    } else {
+        let others = Vec::from_iter(other_nodes).join(", ");
+        format!("first bring back the nodes that are off or in maintenance: {others}")
+    };
+    Status::failed_precondition(format!("without this node, some objects would be unreadable; {fix}"))
+}
+
+/// Fails if the census was given up, because a loss could then go unnoticed.
+fn ensure_complete(census: &Census, survey: &Survey) -> Result<(), Status> {
+    if survey.model.is_counted(census) { Ok(()) } else { Err(Status::failed_precondition(UNCOUNTED)) }
 }
 
 #[tonic::async_trait]
@@ -136,15 +172,9 @@ impl Placement for PlacementApi {
         let survey = self.survey().await?;
         let taken_at = Instant::now();
         let Survey { view, model, .. } = &survey;
-        let health = model.health(&self.census.census(&self.blocks, &survey).await);
-        let findings = findings(&survey, &health);
-        let mut warnings: Vec<_> =
-            findings.iter().map(|finding| format!("{}; {}", finding.problem, finding.fix)).collect();
-        if health.is_estimate {
-            warnings.push("the disks differ in many blocks, so these figures are estimates; for exact ones: photon storage doctor".to_owned());
-        } else if health.fragment_bytes > 0 {
-            warnings.push("some blocks have too few shards, from unfinished uploads or lost objects; to tell which: photon storage doctor".to_owned());
-        }
+        let health = model.health(&self.census(&survey).await);
+        let is_repairing = health.pending_bytes > 0;
+        let remaining_s = if is_repairing { self.remaining_s(&survey, taken_at).await } else { None };
         let in_maintenance = view.maintenance.iter().filter_map(|disk| view.disks.get(disk));
         let in_maintenance: BTreeSet<_> = in_maintenance.map(|info| info.record.address.clone()).collect();
         let target = model.target();
@@ -164,13 +194,9 @@ impl Placement for PlacementApi {
             degraded_bytes: health.degraded_bytes.min(health.data_bytes),
             unreadable_bytes: health.unreadable_bytes,
             moving_bytes: health.moving_bytes.min(health.data_bytes),
-            remaining_s: if health.pending_bytes > 0 {
-                self.remaining_s(&survey, taken_at).await
-            } else {
-                None
-            },
+            remaining_s,
             maintenance_addresses: in_maintenance.into_iter().collect(),
-            warnings,
+            warnings: warnings(&survey, &health),
         }))
     }
 
@@ -188,6 +214,7 @@ impl Placement for PlacementApi {
         let (stored, version) =
             cluster.get::<SchemeRecord>(keys::SCHEME).await.map_err(|error| store_status(&error))?;
         let name = code.name();
+        // The operator's consent to less redundancy stays valid while the scheme is the same.
         let converts_all =
             reduces_redundancy || stored.is_some_and(|record| record.scheme == name && record.converts_all);
         let model = self.survey().await?.model.with_scheme(Scheme { code, is_recorded: true, converts_all });
@@ -229,15 +256,13 @@ impl Placement for PlacementApi {
             }
             absent.extend(disks);
         }
-        let census = self.census.census(&self.blocks, &survey).await;
-        if !survey.model.is_counted(&census) {
-            return Err(Status::failed_precondition(UNCOUNTED));
-        }
+        let census = self.census(&survey).await;
+        ensure_complete(&census, &survey)?;
         let loss = survey.model.loss(&census, &absent);
         Ok(Response::new(CheckNodeLossResponse {
             unreadable_bytes: loss.unreadable_bytes,
             lost_bytes: loss.lost_bytes,
-            rebuild_fits: survey.model.rebuild_fits(&absent, 100),
+            rebuild_fits: survey.model.rebuild_fits(&absent, CURRENT_DATA_PERCENT),
         }))
     }
 
