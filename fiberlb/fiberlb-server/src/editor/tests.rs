@@ -1,16 +1,24 @@
 //! Tests of changes that are concurrent or span several resources.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicUsize, Ordering},
+    time::Duration,
+};
 
 use fiberlb_proto::v1::{
     ListenerProtocol, ListenerSpec, LoadBalancerSpec, MemberSpec, PolicySpec, PoolProtocol, PoolSpec,
 };
 use metadata_store::{EmbeddedStore, MetadataStore as _};
 use tempfile::TempDir;
+use tokio::{sync::Barrier, time::timeout};
 
 use super::*;
 use crate::{
-    metadata::{NAMESPACE, keys, records::ListenerRecord},
+    metadata::{
+        NAMESPACE, keys,
+        networks::HostRecord,
+        records::{ListenerRecord, PoolRecord},
+    },
     quota::QuotaUsage,
 };
 
@@ -22,39 +30,147 @@ async fn temporary_store() -> (TempDir, ServiceStore) {
     (dir, ServiceStore::over(Arc::new(store)))
 }
 
+/// A change whose first attempt pauses between its reads and its commit.
+struct Paused<'a, C> {
+    change: &'a C,
+    attempts: AtomicUsize,
+    /// Passed twice: when the pause starts, and when it ends.
+    barrier: Barrier,
+}
+
+impl<C: Change> Change for Paused<'_, C> {
+    type Output = C::Output;
+
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<C::Output, EditError> {
+        let is_first_attempt = self.attempts.fetch_add(1, Ordering::Relaxed) == 0;
+        let output = Box::pin(self.change.decide(transaction)).await?;
+        if is_first_attempt {
+            self.barrier.wait().await;
+            self.barrier.wait().await;
+        }
+        Ok(output)
+    }
+}
+
+/// Commits `rival` between the reads and the commit of `change`, and returns the result of `change`.
+async fn overlap<C: Change>(
+    store: &ServiceStore,
+    change: &C,
+    rival: &impl Change,
+) -> Result<C::Output, EditError> {
+    // Separate editors have separate queues, like two processes.
+    let editor = Editor::new(store.clone(), Vec::new());
+    let rival_editor = Editor::new(store.clone(), Vec::new());
+    let ada = Author { name: "ada".to_owned(), is_operator: true };
+    let paused = Paused { change, attempts: AtomicUsize::new(0), barrier: Barrier::new(2) };
+    let commit_rival = async {
+        timeout(TIMEOUT, paused.barrier.wait()).await.expect("the first attempt should succeed");
+        rival_editor.edit("shop", &ada, rival).await.unwrap();
+        paused.barrier.wait().await;
+    };
+
+    let (result, ()) = tokio::join!(editor.edit("shop", &ada, &paused), commit_rival);
+
+    assert!(paused.attempts.into_inner() > 1, "the first commit should conflict with the rival's");
+    result.map(|(output, _)| output)
+}
+
+/// Which of two overlapping changes commits first.
+#[derive(Debug, Clone, Copy)]
+enum Winner {
+    Creation,
+    Deletion,
+}
+
+/// Overlaps the deletion of a load balancer with `create`, and checks that nothing of either remains.
+async fn assert_no_orphans(store: &ServiceStore, balancer: Uuid, create: &impl Change, winner: Winner) {
+    let delete = DeleteBalancer { id: balancer, expected: Version::ABSENT, cascades: true };
+    match winner {
+        Winner::Creation => assert!(overlap(store, &delete, create).await.unwrap()),
+        Winner::Deletion => {
+            let error = overlap(store, create, &delete).await.err();
+            assert!(matches!(error, Some(EditError::NotFound { .. })), "{error:?}");
+        }
+    }
+    let remaining = store.scan(keys::PREFIX, 0, None).await.unwrap().records.into_iter();
+    let remaining: Vec<String> = remaining.map(|record| record.key).collect();
+    assert_eq!(remaining, [keys::project("shop")], "{winner:?}");
+    let editor = Editor::new(store.clone(), Vec::new());
+    assert_eq!(editor.quota_usage("shop").await.unwrap(), QuotaUsage::default(), "{winner:?}");
+}
+
+/// Returns the IDs of a new load balancer with a listener, and of its empty pool.
+async fn create_balancer_with_pool(editor: &Editor) -> (Uuid, Uuid) {
+    let ada = Author { name: "ada".to_owned(), is_operator: true };
+    let listeners = vec![ListenerSpec { protocol_port: Some(80), ..ListenerSpec::default() }];
+    let spec = LoadBalancerSpec { name: Some("web".to_owned()), listeners, ..LoadBalancerSpec::default() };
+    let ((balancer, _), _) = editor.edit("shop", &ada, &CreateBalancer { spec: &spec }).await.unwrap();
+    let create = CreatePool { balancer, spec: &PoolSpec::default() };
+    let ((pool, _), _) = editor.edit("shop", &ada, &create).await.unwrap();
+    (balancer, pool)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn cascade_delete_leaves_no_orphans_despite_concurrent_creates() {
     let (_dir, store) = temporary_store().await;
-    // Separate editors have separate queues, like two processes.
     let editor = Editor::new(store.clone(), Vec::new());
-    let other_editor = Editor::new(store.clone(), Vec::new());
-    let ada = Author { name: "ada".to_owned(), is_operator: true };
-    let named = |name: &str| Some(name.to_owned());
-    let listener = ListenerSpec { protocol_port: Some(80), ..ListenerSpec::default() };
-    let balancer_spec =
-        LoadBalancerSpec { name: named("web"), listeners: vec![listener], ..LoadBalancerSpec::default() };
-    let member = MemberSpec { address: named("10.0.0.5"), protocol_port: Some(80), ..MemberSpec::default() };
-    let pool = PoolSpec { members: vec![member], ..PoolSpec::default() };
-    for round in 0..20 {
-        let ((id, _), _) = editor.edit("shop", &ada, &CreateBalancer { spec: &balancer_spec }).await.unwrap();
-        let deletion = async {
-            let delete = DeleteBalancer { id, expected: Version::ABSENT, cascades: true };
-            editor.edit("shop", &ada, &delete).await.unwrap().0
-        };
-        let additions = async {
-            let mut count = 0;
-            while count < 5
-                && other_editor.edit("shop", &ada, &CreatePool { balancer: id, spec: &pool }).await.is_ok()
-            {
-                count += 1;
-            }
-        };
-        let (is_deleted, ()) = tokio::join!(deletion, additions);
-        assert!(is_deleted, "{round}");
-        let remaining = store.scan(keys::PREFIX, 0, None).await.unwrap().records.into_iter();
-        let remaining: Vec<String> = remaining.map(|record| record.key).collect();
-        assert_eq!(remaining, [keys::project("shop")], "{round}");
-        assert_eq!(editor.quota_usage("shop").await.unwrap(), QuotaUsage::default());
+    let listener_spec = ListenerSpec { protocol_port: Some(81), ..ListenerSpec::default() };
+    let address = Some("10.0.0.5".to_owned());
+    let member_spec = MemberSpec { address, protocol_port: Some(80), ..MemberSpec::default() };
+    let pool_spec = PoolSpec { members: vec![member_spec.clone()], ..PoolSpec::default() };
+
+    for winner in [Winner::Creation, Winner::Deletion] {
+        let (balancer, _) = create_balancer_with_pool(&editor).await;
+        let create = CreatePool { balancer, spec: &pool_spec };
+        assert_no_orphans(&store, balancer, &create, winner).await;
+
+        let (balancer, _) = create_balancer_with_pool(&editor).await;
+        let create = CreateListener { balancer, spec: &listener_spec, pool: None };
+        assert_no_orphans(&store, balancer, &create, winner).await;
+
+        let (balancer, pool) = create_balancer_with_pool(&editor).await;
+        let create = CreateMember { pool, spec: &member_spec };
+        assert_no_orphans(&store, balancer, &create, winner).await;
+    }
+}
+
+/// Stores a host name in a pool without resolving it.
+struct StoreHost<'a> {
+    pool: Uuid,
+    host: &'a HostRecord,
+}
+
+impl Change for StoreHost<'_> {
+    type Output = ();
+
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, mut record): (_, PoolRecord) = transaction.object(Kind::Pool, self.pool).await?;
+        record.hosts.push(self.host.clone());
+        let key = keys::object(Kind::Pool, transaction.project, self.pool);
+        transaction.records.replace(key, version, &record)?;
+        Ok(())
+    }
+}
+
+/// Only an operator's host name may resolve to a loopback address. The author of the update does not count.
+#[tokio::test(flavor = "multi_thread")]
+async fn host_addresses_are_checked_for_the_user_who_added_the_name() {
+    for is_restricted in [false, true] {
+        let (_dir, store) = temporary_store().await;
+        let editor = Editor::new(store.clone(), Vec::new());
+        let (_, pool) = create_balancer_with_pool(&editor).await;
+        let host =
+            HostRecord { name: "app.example.org".to_owned(), port: 8080, is_restricted, template: None };
+        let author = Author { name: "ada".to_owned(), is_operator: is_restricted };
+        editor.edit("shop", &author, &StoreHost { pool, host: &host }).await.unwrap();
+        let address = SocketAddr::from(([127, 0, 0, 1], host.port));
+
+        let sync = SyncHost { pool, host: &host, addresses: [address].into() };
+        let (rejection, _) = editor.edit("shop", &author, &sync).await.unwrap();
+
+        let member = store.get(&keys::member("shop", pool, address), Version::ABSENT).await.unwrap();
+        assert_eq!(rejection.is_some(), is_restricted, "{rejection:?}");
+        assert_eq!(member.is_some(), !is_restricted);
     }
 }
 
