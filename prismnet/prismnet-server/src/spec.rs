@@ -58,8 +58,7 @@ pub(crate) fn parse_address(field: &str, text: &str) -> Result<IpAddr, InvalidFi
         IpAddr::V6(address) => !address.is_unspecified() && !address.is_multicast(),
     };
     let address = text.parse().ok().map(|address: IpAddr| address.to_canonical()).filter(is_unicast);
-    address
-        .ok_or_else(|| InvalidField::new(field, quoted(text), "the IP address of a node, such as 10.0.0.5"))
+    address.ok_or_else(|| InvalidField::new(field, quoted(text), "a unicast IP address, such as 10.0.0.5"))
 }
 
 /// Like [`parse_address`], but returns `None` for an empty string.

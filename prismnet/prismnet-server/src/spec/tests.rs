@@ -26,6 +26,14 @@ fn error_names_field_value_and_accepted_values() {
 }
 
 #[test]
+fn invalid_next_hop_asks_for_a_unicast_address() {
+    assert_eq!(
+        error_message(parse_address("next_hop", "224.0.0.1")),
+        r#"next_hop: "224.0.0.1" is not accepted; accepted: a unicast IP address, such as 10.0.0.5"#
+    );
+}
+
+#[test]
 fn name_that_parses_as_uuid_is_rejected() {
     let with_name = |name: String| SecurityGroupSpec { name: Some(name), ..SecurityGroupSpec::default() };
     let id = Uuid::now_v7();
