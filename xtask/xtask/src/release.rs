@@ -1,6 +1,6 @@
 //! What the last release recorded about its crates and its feature level, and the rules that follow from it.
 //!
-//! A crate that is not recorded declares its API in its manifest, as `package.metadata.photon.api`: `"released"`
+//! A crate that is not recorded declares its API in its manifest, as `package.metadata.api`: `"released"`
 //! if it holds released items, and otherwise `"internal"`. A release adds at most one feature level.
 
 use std::{collections::BTreeSet, fs, path::Path};
@@ -22,7 +22,7 @@ pub(crate) fn crates(root: &Path) -> Result<BTreeSet<String>> {
 
 /// Whether a crate's manifest declares that its API may change in any release.
 pub(crate) fn is_internal(package: &Package) -> bool {
-    package.metadata["photon"]["api"] == "internal"
+    package.metadata["api"] == "internal"
 }
 
 /// Reports missing or wrong declarations of crates, and more than one new feature level.
@@ -32,7 +32,7 @@ pub(crate) fn check(root: &Path, metadata: &Metadata) -> Result<Vec<String>> {
     for package in metadata.workspace_packages() {
         let name = &package.name;
         let is_recorded = released_crates.contains(name.as_str());
-        let declaration = package.metadata["photon"]["api"].as_str();
+        let declaration = package.metadata["api"].as_str();
         let problem = declaration_problem(is_recorded, declaration, &root_source(package)?);
         findings.extend(problem.map(|problem| format!("{name}: {problem}")));
     }
@@ -72,11 +72,11 @@ fn declaration_problem(is_recorded: bool, declaration: Option<&str>, source: &st
         Some("internal") if has_notice => return None,
         Some("internal") => return Some(format!("its crate doc must say {INTERNAL_NOTICE:?}")),
         None if !is_recorded => {
-            "set package.metadata.photon.api to \"internal\", or \"released\" if it holds released items"
+            "set package.metadata.api to \"internal\", or \"released\" if it holds released items"
         }
         Some("released") | None if has_notice => "its crate doc calls it internal, but its manifest does not",
         Some("released") | None => return None,
-        Some(_) => "package.metadata.photon.api must be \"internal\" or \"released\"",
+        Some(_) => "package.metadata.api must be \"internal\" or \"released\"",
     };
     Some(problem.to_owned())
 }
