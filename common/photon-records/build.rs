@@ -12,6 +12,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(".")
         .type_attribute(".", "#[non_exhaustive]")
         .compile_fds(descriptors)?;
+    photon_grpc_build::rewrite_generated_code()?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())
 }

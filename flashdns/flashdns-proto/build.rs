@@ -10,7 +10,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?).join("descriptors.bin");
     fs::write(out, descriptors.encode_to_vec())?;
     tonic_prost_build::configure().bytes(".").compile_fds(descriptors)?;
-    photon_grpc_build::share_unary_calls()?;
+    photon_grpc_build::rewrite_generated_code()?;
     for file in files {
         println!("cargo:rerun-if-changed=proto/{file}");
     }

@@ -12,6 +12,7 @@ mod batches;
 mod case;
 mod conflicts;
 mod crashes;
+mod dry_runs;
 mod limits;
 mod prefixes;
 mod races;
@@ -100,6 +101,7 @@ const CHECKS: &[(&str, CheckFn)] = promises![
     limits::binary_values_round_trip,
     limits::oversized_commit_is_rejected,
     limits::invalid_json_is_rejected,
+    dry_runs::dry_run_reads_but_cannot_commit,
     crashes::acknowledged_commits_survive_a_crash,
     crashes::failed_commit_is_not_applied,
 ];

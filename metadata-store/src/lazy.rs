@@ -10,7 +10,7 @@ use tokio::{sync::SetOnce, time::sleep};
 
 use crate::{
     Commit, Credentials, MetadataConfig, MetadataStore, Namespace, OpenError, Page, Record, Scan, StoreError,
-    Token, Version, Watch, layout::Layout,
+    Token, Version, Watch, dry_run::DryRunGuard, layout::Layout,
 };
 
 /// The initial and maximum delay between attempts to open the backend.
@@ -49,7 +49,7 @@ impl LazyStore {
 
     /// Sets the backend of this store and all its clones. Later calls are ignored.
     pub fn attach(&self, backend: Arc<dyn MetadataStore>) {
-        if self.backend.set(backend).is_err() {
+        if self.backend.set(DryRunGuard::wrap(backend)).is_err() {
             tracing::error!("a metadata store was opened twice; the first one is used");
         }
     }

@@ -35,6 +35,7 @@ pub mod conformance;
 mod delimiter;
 mod deprecated;
 mod discovery;
+mod dry_run;
 #[cfg(feature = "embedded")]
 mod embedded;
 mod entity;

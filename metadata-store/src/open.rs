@@ -8,6 +8,7 @@ use crate::{
     Backend, ClusterTls, ClusterUser, ConfigIssue, FlareDbStore, Location, MetadataConfig, MetadataStore,
     Namespace, OpenError, chainfire,
     discovery::{self, KnownNodes},
+    dry_run::DryRunGuard,
     guard,
     redirecting::{ClusterStore, RedirectingStore, open_at},
 };
@@ -133,7 +134,7 @@ pub async fn open_shared(
     credentials: Credentials,
 ) -> Result<Arc<dyn MetadataStore>, OpenError> {
     let store = Box::pin(connect_shared(config, namespace, credentials)).await?;
-    Ok(guard::pin_shared(store, namespace))
+    Ok(DryRunGuard::wrap(guard::pin_shared(store, namespace)))
 }
 
 async fn connect_shared(

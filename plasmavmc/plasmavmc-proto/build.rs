@@ -25,7 +25,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         .message_attribute(".photon.plasmavmc.v1.Machine", "#[derive(Eq, Hash)]")
         .compile_fds(descriptors)?;
-    photon_grpc_build::share_unary_calls()?;
+    photon_grpc_build::rewrite_generated_code()?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())
 }

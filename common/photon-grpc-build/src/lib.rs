@@ -1,11 +1,24 @@
-//! Rewrites the unary methods that tonic generates, so that they share the call path in `photon-grpc`.
+//! Rewrites the code that tonic generates, which has no options for these changes:
 //!
-//! tonic has no option for this. Only method bodies change; signatures and streaming methods stay as
-//! generated.
+//! - Unary methods share the call path in `photon-grpc`.
+//! - Every client method asks `photon_grpc::dry_run` before it sends.
+//! - New unary methods of server traits answer `UNIMPLEMENTED` by default.
+//!
+//! Only method bodies change. Signatures and the streaming methods of servers stay as generated.
+
+mod defaults;
+mod deprecated;
+#[cfg(test)]
+mod tests;
 
 use std::{env, error::Error, fs};
 
 use regex::Regex;
+
+#[allow(deprecated, reason = "released names keep their paths")]
+pub use crate::deprecated::share_unary_calls;
+
+const UNKNOWN_FORM: &str = "tonic generated a method in an unknown form; update photon-grpc-build";
 
 const CLIENT_BODY: &str = r"(?x)
     self \s* \.inner \s* \.ready\(\) [^;]* ; \s*
@@ -33,11 +46,21 @@ const SHARED_SERVER_BODY: &str = "\
     let grpc = tonic::server::Grpc::new(photon_grpc::SharedCodec::default())$settings;
     photon_grpc::serve(grpc, $method, req)";
 
+const STREAMING_CALL: &str = r"self\.inner\.(?<kind>[a-z_]*streaming)\(req, path, codec\)";
+
+const CHECKED_STREAMING_CALL: &str = "\
+    photon_grpc::dry_run::check_rpc(path.path())?;
+    tonic::client::Grpc::$kind(&mut self.inner, req, path, codec)";
+
+/// The calls of tonic that no rewritten file contains.
+const REPLACED_CALLS: [&str; 4] =
+    [".unary(", "inner.streaming(", "inner.client_streaming(", "inner.server_streaming("];
+
 /// Rewrites all Rust files in `OUT_DIR`. A build script calls this after tonic has generated them.
 ///
 /// # Errors
-/// If a file cannot be rewritten, or a new version of tonic generates a unary method in another form.
-pub fn share_unary_calls() -> Result<(), Box<dyn Error>> {
+/// If a file cannot be rewritten, or a new version of tonic generates a method in another form.
+pub fn rewrite_generated_code() -> Result<(), Box<dyn Error>> {
     for entry in fs::read_dir(env::var("OUT_DIR")?)? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "rs") {
@@ -50,21 +73,10 @@ pub fn share_unary_calls() -> Result<(), Box<dyn Error>> {
 
 fn rewrite(generated: &str) -> Result<String, Box<dyn Error>> {
     let code = Regex::new(CLIENT_BODY)?.replace_all(generated, SHARED_CLIENT_BODY);
+    let code = Regex::new(STREAMING_CALL)?.replace_all(&code, CHECKED_STREAMING_CALL);
     let code = Regex::new(SERVER_BODY)?.replace_all(&code, SHARED_SERVER_BODY);
-    if code.contains(".unary(") {
-        return Err("tonic generated a unary method in an unknown form; update photon-grpc-build".into());
+    if REPLACED_CALLS.iter().any(|call| code.contains(call)) {
+        return Err(UNKNOWN_FORM.into());
     }
-    Ok(code.into_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unknown_form_of_unary_method_fails_the_build() {
-        let error = rewrite("self.inner.unary(request, path).await").unwrap_err();
-
-        assert!(error.to_string().contains("unknown form"));
-    }
+    defaults::add(&code)
 }

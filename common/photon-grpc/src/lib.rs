@@ -4,9 +4,10 @@
 //! Here it is instantiated only for [`Outgoing`] and [`Bytes`], and an RPC adds just the code of its own
 //! messages. The wire format, size limits and status codes are tonic's.
 //!
-//! Only the code that `photon-grpc-build` generates calls this crate.
+//! Except for [`dry_run`], only the code that `photon-grpc-build` generates calls this crate.
 
 mod codec;
+pub mod dry_run;
 #[cfg(test)]
 mod tests;
 
@@ -39,6 +40,7 @@ where
 {
     request.extensions_mut().insert(method);
     Box::pin(async move {
+        dry_run::check_rpc(path.path())?;
         client.ready().await.map_err(|error| not_ready(&error.into()))?;
         client.unary(request, path, SharedCodec).await
     })

@@ -11,13 +11,17 @@
 //! - A mark is part of its resource's record, so both are created, restored and deleted together. Updates keep
 //!   it as an unknown field, also in earlier releases.
 //! - An earlier release knows neither the prefix nor the stream, so it changes nothing.
-//! - A method in a [`Schema`] has no effect during a dry run, except on the store within its own task. Calls
-//!   that change other services, spawned tasks and writes to shared caches must ask [`dry_run::is_active`].
+//! - A dry run's handlers, and the tasks that they spawn, run where [`photon_grpc::dry_run`] refuses commits to a
+//!   real store, HTTP requests other than `GET` and `HEAD`, and every RPC that the module `reads` does not list.
+//!   A handler that forgets to ask [`dry_run::is_active`] before such a call fails, and changes nothing.
+//! - Effects within the node are not refused. A handler must ask before it writes a file or a shared cache, starts
+//!   a process or a thread, or queues work for a task that real calls share.
 
 mod client;
 pub mod dry_run;
 mod listing;
 mod marks;
+mod reads;
 mod schema;
 mod scope;
 mod server;

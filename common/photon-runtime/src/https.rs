@@ -1,10 +1,16 @@
-//! Root certificates and the connector for HTTPS clients.
+//! Root certificates, the connector and the sending of requests for HTTPS clients.
 
 use std::{sync::Arc, time::Duration};
 
+use http::Request;
+use http_body::Body;
 use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::{
+    Client, ResponseFuture,
+    connect::{Connect, HttpConnector},
+};
 pub use photon_dial::client_builder;
+pub use photon_grpc::dry_run::RefusedCall;
 use rustls::{
     ClientConfig, RootCertStore,
     crypto::ring::default_provider,
@@ -56,4 +62,18 @@ pub fn connector(tls: ClientConfig, connect_timeout: Option<Duration>) -> Connec
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(connect_timeout);
     HttpsConnector::from((tcp, tls))
+}
+
+/// Starts a request. All HTTP clients send through this function.
+///
+/// # Errors
+/// In a dry run, unless the request is a `GET` or `HEAD`.
+pub fn send<C, B>(client: &Client<C, B>, request: Request<B>) -> Result<ResponseFuture, RefusedCall>
+where
+    C: Connect + Clone + Send + Sync + 'static,
+    B: Body<Data: Send, Error: Into<BoxError>> + Send + Unpin + 'static,
+{
+    photon_grpc::dry_run::check_http(&request)?;
+    #[expect(clippy::disallowed_methods, reason = "the request has been checked")]
+    Ok(client.request(request))
 }

@@ -44,7 +44,7 @@ use std::{
 use http::{HeaderMap, Response};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
-use photon_runtime::errors::chain;
+use photon_runtime::{errors::chain, https};
 use time::OffsetDateTime;
 use tokio::time::sleep;
 
@@ -212,8 +212,14 @@ impl S3 {
         extended.headers.extend(self.headers.clone());
         let request = request::build_signed(&extended, &endpoint, &self.account(), &payload, now)?;
         let watchdog = payload.body.watchdog.clone();
+        let pending = https::send(&self.http, request.map(|()| payload.body));
+        let pending = pending.map_err(|error| S3Error::Refused {
+            status: http::StatusCode::FORBIDDEN,
+            code: "DryRun".to_owned(),
+            message: error.to_string(),
+        })?;
         let response = tokio::select! {
-            response = self.http.request(request.map(|()| payload.body)) => response,
+            response = pending => response,
             () = watchdog.expired() => return Err(S3Error::Silent { at: endpoint.to_string() }),
         };
         let response = response.map_err(|error| S3Error::Unreached {

@@ -108,7 +108,7 @@ impl Commits {
     /// Commits a change and returns its version.
     pub(crate) async fn commit(&self, change: Change) -> Result<Version, CommitError> {
         // The committer's task would bypass a declared call's store. Only it can change usage rows, though.
-        if self.store.is_intercepted() && (change.usage.is_empty() || dry_run::is_active()) {
+        if dry_run::is_active() || (self.store.is_intercepted() && change.usage.is_empty()) {
             return Box::pin(self.commit_in_this_task(change)).await;
         }
         let shutdown_error =
@@ -131,8 +131,11 @@ impl Commits {
         }
     }
 
-    /// Queues a change without waiting for it. It is dropped if the queue is full.
+    /// Queues a change without waiting for it. It is dropped if the queue is full, and in a dry run.
     pub(crate) fn commit_in_background(&self, change: Change) {
+        if dry_run::is_active() {
+            return;
+        }
         let (reply, _outcome) = oneshot::channel();
         drop(self.queue.try_send(QueuedChange { change, reply }));
     }

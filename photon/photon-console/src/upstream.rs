@@ -137,7 +137,8 @@ impl Upstream {
     }
 
     pub(crate) async fn send(&self, service: &str, request: Request<Body>) -> Result<Response> {
-        let response = self.http.request(request).await.map_err(|error| {
+        let pending = https::send(&self.http, request).map_err(Status::from)?;
+        let response = pending.await.map_err(|error| {
             self.address_cache.lock().remove(service);
             let outcome = if error.is_connect() { "" } else { "; a change may have been made" };
             Status::unavailable(format!("{service} does not answer: {}{outcome}", chain(&error)))

@@ -5,6 +5,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::{
     FutureExt as _, StreamExt as _,
+    future::BoxFuture,
     stream::{self, BoxStream},
 };
 use metadata_store::{LazyStore, MetadataStore, Overlay};
@@ -13,12 +14,19 @@ use photon_runtime::{
     Budget, BudgetPermit, GrpcServer, MemberRole, Principal, errors::chain, grpc::LocalRpc, principal,
 };
 use prost::Message as _;
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    runtime::Handle,
+    sync::OnceCell,
+    task::JoinSet,
+    time::{Instant, timeout_at},
+};
 use tonic::{Request, Response, Status, Streaming, body::Body, metadata::MetadataMap};
+use tracing::Instrument as _;
 
 use super::{
     HEADER, Lister, PATH_PREFIX, Schema,
     dry_run::DryRun,
+    reads::READS,
     scope::Scope,
     store::DeclaringStore,
     v1::{
@@ -54,7 +62,14 @@ pub fn serve(
             rpcs.insert(path, (method, rpc));
         }
     }
-    let api = Api { schema, store, lister, rpcs: Arc::new(rpcs), dry_runs: Budget::default() };
+    let api = Api {
+        schema,
+        store,
+        lister,
+        rpcs: Arc::new(rpcs),
+        dry_runs: Budget::default(),
+        runtime: Arc::default(),
+    };
     server
         .descriptors(FILE_DESCRIPTOR_SET)
         .streams(&["/photon.declarations.v1.Declarations/CheckCalls"])
@@ -92,6 +107,28 @@ struct Api {
     /// The name and the handler of each method, by path.
     rpcs: Arc<HashMap<String, (&'static str, LocalRpc)>>,
     dry_runs: Budget<BudgetKey>,
+    /// Runs the handlers of dry runs. The first one starts it.
+    runtime: Arc<OnceCell<Handle>>,
+}
+
+impl Api {
+    /// Runs a handler where it cannot change anything. Dropping the future cancels the handler.
+    async fn run_read_only(
+        &self,
+        handler: BoxFuture<'static, Result<Bytes, Status>>,
+    ) -> Result<Bytes, Status> {
+        let start = async || photon_grpc::dry_run::start_runtime(READS);
+        let runtime = self.runtime.get_or_try_init(start).await;
+        let runtime =
+            runtime.map_err(|error| Status::unavailable(format!("cannot start a dry run: {error}")))?;
+        let mut task = JoinSet::new();
+        task.spawn_on(handler.in_current_span(), runtime);
+        match task.join_next().await {
+            Some(Ok(result)) => result,
+            Some(Err(error)) if error.is_panic() => Err(Status::internal("the handler panicked")),
+            _ => Err(Status::unavailable("the server is shutting down")),
+        }
+    }
 }
 
 #[tonic::async_trait]
@@ -171,6 +208,9 @@ impl Session {
             store: Arc::new(store),
             dry_run: Some(Arc::clone(&self.dry_run)),
         };
-        scope.run(rpc.exchange(self.head.clone().map(|()| call.request)).boxed()).await?
+        let rpc = rpc.clone();
+        let request = self.head.clone().map(|()| call.request);
+        let handler = async move { scope.run(rpc.exchange(request).boxed()).await? };
+        self.api.run_read_only(handler.boxed()).await
     }
 }

@@ -65,9 +65,9 @@ impl HttpClient for Http {
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
-        let pending = self.0.request(request);
+        let pending = https::send(&self.0, request);
         Box::pin(async move {
-            let result = timeout(RESPONSE_TIMEOUT, async { read_response(pending.await?).await }).await;
+            let result = timeout(RESPONSE_TIMEOUT, async { read_response(pending?.await?).await }).await;
             let timed_out =
                 |_elapsed| Err(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs()).into());
             result.unwrap_or_else(timed_out).map_err(Error::Other)

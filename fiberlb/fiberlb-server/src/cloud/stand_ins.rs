@@ -7,9 +7,14 @@ use std::{
 
 use photon_records::declarations::dry_run;
 use plasmavmc_proto::v1::ResolvePortsResponse;
-use prismnet_proto::v1::{CreateVipRequest, DeletePortRequest, MemberQuery, ResolvedMember};
+use prismnet_proto::v1::{
+    CreateVipRequest, DeletePortRequest, MemberQuery, ResolveMembersRequest, ResolvedMember,
+    hosts_client::HostsClient,
+};
+use tonic::{Code, Status, transport::Channel};
 use uuid::Uuid;
 
+use super::into_message;
 use crate::metadata::networks::VipRecord;
 
 /// Derives an ID from a name. Its first half is zero, unlike that of a real ID.
@@ -42,23 +47,39 @@ pub(super) fn ports(instance: &str, group: &str) -> Option<ResolvePortsResponse>
     Some(response)
 }
 
-/// Replaces PrismNET's answers about planned ports and subnets.
-pub(super) fn resolve(queries: &[MemberQuery], members: &mut [ResolvedMember]) {
-    if !dry_run::is_active() {
-        return;
-    }
-    for (MemberQuery { port, subnet, address, .. }, member) in queries.iter().zip(members) {
-        let is_port = is_stand_in("port", port);
-        if is_port || (is_stand_in("subnet", subnet) && dry_run::skips("whether the member is in the subnet"))
-        {
-            *member = ResolvedMember {
-                address: if is_port { address_for(port).to_string() } else { address.clone() },
-                interface: 1,
-                subnet_id: id_for(subnet).to_string(),
-                port_id: if is_port { id_for(port).to_string() } else { String::new() },
-                ..ResolvedMember::default()
-            };
+/// Resolves members without attaching the nodes to their networks. Planned ports and subnets get stand-ins.
+pub(super) async fn resolve(
+    mut client: HostsClient<Channel>,
+    request: ResolveMembersRequest,
+) -> Result<Vec<ResolvedMember>, Status> {
+    let queries = request.members.clone();
+    let mut members = match into_message("PrismNET", client.check_members(request).await) {
+        // Release 0.4 cannot resolve members without that effect.
+        Err(status) if status.code() == Code::Unimplemented => {
+            dry_run::skips("whether the nodes can reach the member");
+            return Ok(queries.iter().map(member).collect());
         }
+        result => result?.members,
+    };
+    for (query, resolved) in queries.iter().zip(&mut members) {
+        if is_stand_in("port", &query.port)
+            || (is_stand_in("subnet", &query.subnet) && dry_run::skips("whether the member is in the subnet"))
+        {
+            *resolved = member(query);
+        }
+    }
+    Ok(members)
+}
+
+fn member(query: &MemberQuery) -> ResolvedMember {
+    let MemberQuery { port, subnet, address, .. } = query;
+    let is_port = !port.is_empty();
+    ResolvedMember {
+        address: if is_port { address_for(port).to_string() } else { address.clone() },
+        interface: u32::from(is_port || !subnet.is_empty()),
+        subnet_id: id_for(subnet).to_string(),
+        port_id: if is_port { id_for(port).to_string() } else { String::new() },
+        ..ResolvedMember::default()
     }
 }
 
@@ -73,4 +94,35 @@ pub(super) fn defers_vip_deletion(project: &str, balancer: Uuid) -> bool {
     let request =
         DeletePortRequest { project: project.to_owned(), port: balancer.to_string(), ..Default::default() };
     dry_run::defers_network_call("Ports/DeletePort", &request)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::task::JoinSet;
+    use tonic::{
+        service::Routes,
+        transport::{Server, server::TcpIncoming},
+    };
+
+    use super::*;
+    use crate::cloud::guest;
+
+    #[tokio::test]
+    async fn members_get_stand_ins_if_prismnet_is_older() {
+        let incoming = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let url = format!("http://{}", incoming.local_addr().unwrap());
+        let mut server = JoinSet::new();
+        server.spawn(Server::builder().add_routes(Routes::default()).serve_with_incoming(incoming));
+        let client = HostsClient::connect(url).await.unwrap();
+        let bare = MemberQuery { address: "192.0.2.1".to_owned(), ..MemberQuery::default() };
+        let in_subnet = MemberQuery { subnet: "desks".to_owned(), ..bare.clone() };
+        let port = MemberQuery { port: "printer".to_owned(), ..MemberQuery::default() };
+        let request = ResolveMembersRequest { project: String::new(), members: vec![bare, in_subnet, port] };
+
+        let members = resolve(client, request).await.unwrap();
+
+        let are_guests: Vec<_> = members.iter().map(|member| guest(member).is_some()).collect();
+        assert_eq!(are_guests, [false, true, true]);
+        assert!(members.iter().all(|member| member.address.parse::<IpAddr>().is_ok()), "{members:?}");
+    }
 }

@@ -109,7 +109,7 @@ impl Editor {
             if is_restricted {
                 self.cloud.dns.check_dns01(project, domain).await.or_else(excuse)?;
             }
-            self.cloud.set_acme_challenge(domain, "", false).await.map(drop).or_else(excuse)?;
+            self.cloud.check_acme_challenge(domain).await.or_else(excuse)?;
         }
         Ok(())
     }

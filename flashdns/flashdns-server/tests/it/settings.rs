@@ -115,8 +115,14 @@ async fn concurrent_acme_challenges_share_a_name() {
         };
         OwnedNamesClient::new(node.channel()).set_acme_challenge(node.admin(request)).await
     };
+    let check = async || {
+        let request = v1::CheckAcmeChallengeRequest { owner: "fiberlb".into(), domain: ZONE.into() };
+        OwnedNamesClient::new(node.channel()).check_acme_challenge(node.admin(request)).await
+    };
     assert_eq!(challenge("", false).await.unwrap_err().code(), Code::NotFound);
+    assert_eq!(check().await.unwrap_err().code(), Code::NotFound);
     node.create_zone(ZONE).await;
+    check().await.unwrap();
     futures::future::try_join_all(["a", "b", "c", "a"].map(|value| challenge(value, false))).await.unwrap();
     challenge("b", true).await.unwrap();
     wait_for("two values", || node.dig("_acme-challenge.example.org", "TXT") == ["\"a\"", "\"c\""]).await;

@@ -33,6 +33,8 @@ enum DeliveryError {
     Commit(#[from] CommitError),
     #[error(transparent)]
     Destination(#[from] DestinationError),
+    #[error(transparent)]
+    DryRun(#[from] photon_runtime::https::RefusedCall),
     #[error("the webhook's settings cannot be used; set them again: {0}")]
     Settings(String),
     #[error("the request failed")]

@@ -102,3 +102,22 @@ async fn concurrent_increments_are_not_lost() {
     drop(commits);
     tasks.join_next().await.unwrap().unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn task_of_a_dry_run_cannot_use_the_committer() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store(dir.path()).await;
+    let (commits, committer) = Commits::new(store.clone(), "tests");
+    let mut tasks = JoinSet::new();
+    tasks.spawn(committer.run(CancellationToken::new()));
+    let dry_run_commits = commits.clone();
+
+    let task = photon_grpc::dry_run::start_runtime(&[]).unwrap().spawn(async move {
+        dry_run_commits.commit_in_background(put("new/queued", Version::ABSENT, 0));
+        dry_run_commits.commit(put("new/awaited", Version::ABSENT, 0)).await
+    });
+
+    assert!(matches!(task.await.unwrap(), Err(CommitError::Store(_))));
+    commits.commit(put("new/real", Version::ABSENT, 0)).await.unwrap();
+    assert_eq!(store.scan("/lightningstor/new/", 0, None).await.unwrap().records.len(), 1);
+}

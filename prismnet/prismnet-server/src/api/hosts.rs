@@ -10,7 +10,7 @@ use prismnet_proto::{
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
-use super::{Api, Caller, ResourceRef};
+use super::{Api, Caller, ResourceRef, members::Attachment};
 use crate::{
     devices::probe,
     editor::{
@@ -24,6 +24,23 @@ use crate::{
 };
 
 impl Api {
+    async fn answer_member_queries(
+        &self,
+        request: Request<v1::ResolveMembersRequest>,
+        attachment: Attachment,
+    ) -> Result<Response<v1::ResolveMembersResponse>, Status> {
+        let v1::ResolveMembersRequest { project, members } = request.get_ref();
+        // LightningSTOR checks the addresses of webhooks. Other queries can attach the nodes to a network.
+        let is_bare_address =
+            |query: &v1::MemberQuery| query.port.is_empty() && query.subnet.is_empty() && query.protocol == 0;
+        let caller = match Caller::admit_storage(&request, project) {
+            Ok(caller) if members.iter().all(is_bare_address) => caller,
+            _ => Caller::admit_balancer(&request, project, MemberRole::Editor)?,
+        };
+        let members = self.resolve_all(&caller, members, attachment).await?;
+        Ok(Response::new(v1::ResolveMembersResponse { members }))
+    }
+
     /// Parses a load balancer's ID and returns it with its VIP port, if any.
     async fn find_vip(&self, project: &str, balancer: &str) -> Result<(Uuid, Option<PortRecord>), EditError> {
         let id = balancer
@@ -143,15 +160,14 @@ impl Hosts for Api {
         &self,
         request: Request<v1::ResolveMembersRequest>,
     ) -> Result<Response<v1::ResolveMembersResponse>, Status> {
-        let v1::ResolveMembersRequest { project, members } = request.get_ref();
-        // LightningSTOR checks the addresses of webhooks. Other queries can attach the nodes to a network.
-        let is_bare_address =
-            |query: &v1::MemberQuery| query.port.is_empty() && query.subnet.is_empty() && query.protocol == 0;
-        let caller = match Caller::admit_storage(&request, project) {
-            Ok(caller) if members.iter().all(is_bare_address) => caller,
-            _ => Caller::admit_balancer(&request, project, MemberRole::Editor)?,
-        };
-        Ok(Response::new(v1::ResolveMembersResponse { members: self.resolve_all(&caller, members).await? }))
+        self.answer_member_queries(request, Attachment::Create).await
+    }
+
+    async fn check_members(
+        &self,
+        request: Request<v1::ResolveMembersRequest>,
+    ) -> Result<Response<v1::ResolveMembersResponse>, Status> {
+        self.answer_member_queries(request, Attachment::Skip).await
     }
 
     async fn create_vip(&self, request: Request<v1::CreateVipRequest>) -> Result<Response<v1::Vip>, Status> {

@@ -114,7 +114,7 @@ async fn all_rpcs_require_token_and_viewers_cannot_write() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 71, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 72, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         node.assert_requires_token(&path).await;
@@ -143,9 +143,8 @@ async fn other_projects_resources_are_invisible() {
         let path = rpc.path();
         let expected = match rpc.method.as_str() {
             "ListMachines" | "RemoveMachine" | "LimitProject" | "CloseProject" | "PlugPort"
-            | "UnplugPort" | "Trace" | "CreateVip" | "DeleteVip" | "ResolveMembers" | "ProbeOverlay" => {
-                Code::PermissionDenied
-            }
+            | "UnplugPort" | "Trace" | "CreateVip" | "DeleteVip" | "ResolveMembers" | "CheckMembers"
+            | "ProbeOverlay" => Code::PermissionDenied,
             // These RPCs take no project.
             "AwaitVersion" | "HearMachine" | "GetDefaults" => continue,
             "SetDefaults"

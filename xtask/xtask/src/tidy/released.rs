@@ -18,7 +18,7 @@ const RELEASED_DIR: &str = "xtask/xtask/released";
 const MESSAGES: &str = "messages.txt";
 const INTERFACE: &str = "interface.txt";
 
-/// Reports every released item that was removed or narrowed, and every new RPC of a released service.
+/// Reports every released item that was removed or narrowed, and every new streaming RPC of a released service.
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     let dir = root.join(RELEASED_DIR);
     let text =
@@ -26,7 +26,8 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     let released_wire = wire::read(&text);
     let current_wire = wire::definitions(root)?;
     let mut findings = wire::missing(&released_wire, &current_wire);
-    findings.extend(wire::added_rpcs(&released_wire, &current_wire));
+    findings.extend(wire::added_streams(&released_wire, &current_wire));
+    findings.extend(wire::unrewritten_crates(root)?);
     findings.extend(programs::check(&dir)?);
     let released = fs::read_to_string(dir.join(INTERFACE)).context(INTERFACE)?;
     findings.extend(interface::missing(&binaries::build_for_tests()?, &released)?);

@@ -4,8 +4,15 @@ use flashdns_proto::v1;
 use photon_records::Holder;
 use tonic::Status;
 
-use super::{Api, status};
+use super::{Api, Location, status};
 use crate::{editor::OwnedChange, owners::Purpose, plan::Author};
+
+pub(super) async fn locate_challenge(api: &Api, owner: &str, domain: &str) -> Result<Location, Status> {
+    if owner != "fiberlb" {
+        return Err(status::invalid("owner", owner, "fiberlb"));
+    }
+    api.locate(&format!("_acme-challenge.{domain}")).await
+}
 
 pub(super) async fn set_challenge(
     api: &Api,
@@ -13,13 +20,10 @@ pub(super) async fn set_challenge(
     author: Author,
 ) -> Result<v1::SetAcmeChallengeResponse, Status> {
     let v1::SetAcmeChallengeRequest { owner, domain, value, remove } = request;
-    if owner != "fiberlb" {
-        return Err(status::invalid("owner", owner, "fiberlb"));
-    }
     if value.len() > 255 || !value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
         return Err(status::invalid("value", status::quoted(&value), "at most 255 base64url characters"));
     }
-    let location = api.locate(&format!("_acme-challenge.{domain}")).await?;
+    let location = locate_challenge(api, &owner, &domain).await?;
     if !value.is_empty() {
         let record = format!("\"{value}\"");
         let holder = Holder::new(&owner, "certificate order", "", "");

@@ -13,6 +13,7 @@ use std::{
 
 use http::{Uri, uri::Scheme};
 use photon_addresses::link::{is_routable, node_addresses};
+use photon_records::declarations::dry_run;
 use photon_runtime::{
     ClientTls,
     errors::chain,
@@ -117,7 +118,8 @@ impl Destinations {
     ) -> Result<Vec<ResolvedMember>, DestinationError> {
         let Some((credentials, _)) = &self.cloud else { return Ok(Vec::new()) };
         let has_usual_port = |uri: &Uri| uri.port_u16() == Some(PRISMNET_PORT);
-        if processes.iter().any(has_usual_port) {
+        let has_prismnet = processes.iter().any(has_usual_port);
+        if has_prismnet {
             processes.retain(has_usual_port);
         }
         let query = |address: &IpAddr| MemberQuery {
@@ -135,13 +137,25 @@ impl Destinations {
             let endpoint =
                 endpoint.map_err(|error| DestinationError::LimitsUnknown(chain(&error).to_string()))?;
             let mut client = HostsClient::new(endpoint.timeout(PRISMNET_TIMEOUT).connect_lazy());
-            match client.resolve_members(request.clone()).await {
+            let result = if dry_run::is_active() {
+                client.check_members(request.clone()).await
+            } else {
+                client.resolve_members(request.clone()).await
+            };
+            match result {
                 Ok(response) => return Ok(response.into_inner().members),
                 Err(status) if status.code() == Code::Unimplemented => {}
                 Err(status) => failure = Some(format!("PrismNET is unavailable: {}", status.message())),
             }
         }
-        failure.map_or_else(|| Ok(Vec::new()), |reason| Err(DestinationError::LimitsUnknown(reason)))
+        if let Some(reason) = failure {
+            return Err(DestinationError::LimitsUnknown(reason));
+        }
+        if has_prismnet {
+            // PrismNET may only be too old for `CheckMembers`.
+            dry_run::skips("whether the project may reach the webhook's address");
+        }
+        Ok(Vec::new())
     }
 }
 

@@ -97,7 +97,7 @@ impl Sender {
     /// Posts one event. `id` is the same for each attempt.
     pub(super) async fn send(&self, id: &str, body: String) -> Result<(), DeliveryError> {
         let request = self.request(id, body).map_err(|error| DeliveryError::Settings(error.to_string()))?;
-        let response = timeout(RESPONSE_TIMEOUT, self.client.request(request)).await;
+        let response = timeout(RESPONSE_TIMEOUT, https::send(&self.client, request)?).await;
         let response = response.map_err(|_elapsed| DeliveryError::Timeout(RESPONSE_TIMEOUT.as_secs()))?;
         let response = response.map_err(DeliveryError::Transport)?;
         let status = response.status();

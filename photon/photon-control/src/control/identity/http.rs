@@ -37,7 +37,7 @@ impl ProviderClient {
         if !is_protected(&request.uri().to_string()) {
             return Err(format!("{} does not use HTTPS", request.uri()).into());
         }
-        let (head, body) = self.0.request(request.map(Body::from)).await?.into_parts();
+        let (head, body) = https::send(&self.0, request.map(Body::from))?.await?.into_parts();
         let body = to_bytes(Body::new(body), RESPONSE_BYTES_MAX).await?;
         Ok(HttpResponse::from_parts(head, body.into()))
     }

@@ -34,7 +34,7 @@ pub(super) async fn ping(channel: &Channel) -> Result<(), BoxError> {
 async fn call(channel: &Channel, request: Builder, body: String) -> Result<(), BoxError> {
     let request = request.header(header::USER_AGENT, concat!("PhotonCloud/", env!("CARGO_PKG_VERSION")));
     let client = Client::builder(TokioExecutor::new()).build(connector(channel)?);
-    let status = client.request(request.body(body)?).await?.status();
+    let status = https::send(&client, request.body(body)?)?.await?.status();
     if status.is_success() { Ok(()) } else { Err(format!("it answered {status}").into()) }
 }
 

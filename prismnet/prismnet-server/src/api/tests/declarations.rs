@@ -4,6 +4,7 @@ use photon_records::declarations::{
     Checker, PATH_PREFIX,
     v1::{Call, Declaration, declarations_client::DeclarationsClient},
 };
+use prismnet_proto::v1::hosts_client::HostsClient;
 
 use super::*;
 
@@ -97,5 +98,28 @@ async fn dry_run_resolves_references_and_sums_quotas() {
     assert_eq!(DeclarationsClient::new(node.channel_for(editor)).resources("").await.unwrap(), []);
     assert_eq!(node.used("network").await, 0);
     drop(checkers);
+    node.stop().await;
+}
+
+/// FiberLB's dry runs rely on this.
+#[tokio::test(flavor = "multi_thread")]
+async fn checking_members_does_not_attach_the_nodes() {
+    let node = Node::start().await;
+    node.network(&node.admin, network_named("a"), "10.1.0.0/24").await.unwrap();
+    let port = node.port(&node.admin, "a", PortSpec::default()).await.unwrap();
+    let resources =
+        async || DeclarationsClient::new(node.channel_for(&node.admin)).resources("").await.unwrap();
+    let hosts = || HostsClient::new(node.channel_for(&node.admin));
+    let members = vec![v1::MemberQuery { port: port.id.clone(), ..Default::default() }];
+    let request = v1::ResolveMembersRequest { project: port.project_id.clone(), members };
+    let before = resources().await;
+
+    let checked = hosts().check_members(request.clone()).await.unwrap().into_inner();
+    assert_eq!(checked.members[0].port_id, port.id, "{checked:?}");
+    assert_eq!(resources().await, before);
+
+    let resolved = hosts().resolve_members(request).await.unwrap().into_inner();
+    assert_eq!(resolved, checked);
+    assert_ne!(resources().await, before);
     node.stop().await;
 }

@@ -1,5 +1,5 @@
 //! Flattens the protobuf definitions into a list of compatibility facts: each field's number, name and type,
-//! each enum value, and each RPC. The only I/O is reading the `.proto` files.
+//! each enum value, and each RPC. The only I/O is reading the `.proto` files and their build scripts.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,6 +15,7 @@ use prost_types::{
 
 /// Separates a key from its definition.
 const SEPARATOR: &str = " = ";
+const REWRITE_CALL: &str = "photon_grpc_build::rewrite_generated_code()";
 
 /// Definitions by key. A key is a message and a field number, an enum and a value, or a service and a method.
 pub(super) type Definitions = BTreeMap<String, String>;
@@ -129,16 +130,40 @@ pub(super) fn missing(released: &Definitions, current: &Definitions) -> Vec<Stri
     changed.map(|(key, definition)| describe_change(key, definition, current)).collect()
 }
 
-/// Reports the RPCs that were added to a released service. Each breaks the Rust programs that implement the
-/// service's generated trait.
-pub(super) fn added_rpcs(released: &Definitions, current: &Definitions) -> Vec<String> {
+/// Reports the streaming RPCs that were added to a released service. They have no default in the service's
+/// generated trait, so each breaks the Rust programs that implement it.
+pub(super) fn added_streams(released: &Definitions, current: &Definitions) -> Vec<String> {
     let services: BTreeSet<_> = released.keys().filter_map(|key| service_of(key)).collect();
     current
-        .keys()
-        .filter(|key| !released.contains_key(*key))
-        .filter(|key| service_of(key).is_some_and(|service| services.contains(service)))
-        .map(|key| format!("{key}: a released service cannot gain an RPC; put it in a new service"))
+        .iter()
+        .filter(|(key, definition)| !released.contains_key(*key) && is_streaming(definition))
+        .filter(|(key, _)| service_of(key).is_some_and(|service| services.contains(service)))
+        .map(|(key, _)| {
+            format!("{key}: a released service cannot gain a streaming RPC; put it in a new service")
+        })
         .collect()
+}
+
+fn is_streaming(definition: &str) -> bool {
+    definition.split(" -> ").any(|side| side.starts_with("stream "))
+}
+
+/// Reports the crates that define a service without `photon-grpc-build`. Their new methods would have no default,
+/// and a dry run could call them.
+pub(super) fn unrewritten_crates(root: &Path) -> Result<Vec<String>> {
+    let mut findings = Vec::new();
+    for include in includes(root)? {
+        let mut has_service = false;
+        for file in protos(&include)? {
+            has_service |= fs::read_to_string(file)?.lines().any(|line| line.starts_with("service "));
+        }
+        let script = include.with_file_name("build.rs");
+        if has_service && !fs::read_to_string(&script).is_ok_and(|text| text.contains(REWRITE_CALL)) {
+            let name = script.strip_prefix(root).unwrap_or(&script).display();
+            findings.push(format!("{name}: a crate that defines a service must call `{REWRITE_CALL}`"));
+        }
+    }
+    Ok(findings)
 }
 
 fn service_of(key: &str) -> Option<&str> {
@@ -181,16 +206,38 @@ mod tests {
     }
 
     #[test]
-    fn new_rpc_is_reported_only_in_released_service() {
-        let put = "p.Kv/Put = p.Put -> p.Done";
+    fn released_service_can_gain_only_unary_rpcs() {
+        let watch = "p.Kv/Watch = p.Get -> stream p.Done";
         let current = definitions(&[
-            put,
-            "p.Kv/Get = p.Get -> p.Done",
-            "p.KvReads/Get = p.Get -> p.Done",
-            "p.Get 1 = key bytes",
+            watch,
+            "p.Kv/Get = p.Upstream -> p.Done",
+            "p.Kv/Load = stream p.Put -> p.Done",
+            "p.Kv/Scan = p.Get -> stream p.Done",
+            "p.KvReads/Scan = p.Get -> stream p.Done",
+            "p.Get 1 = stream bytes",
         ]);
-        let findings = added_rpcs(&definitions(&[put]), &current);
-        assert_eq!(findings, ["p.Kv/Get: a released service cannot gain an RPC; put it in a new service"]);
+        let findings = added_streams(&definitions(&[watch]), &current);
+        let methods: Vec<_> = findings.iter().filter_map(|finding| finding.split(':').next()).collect();
+        assert_eq!(methods, ["p.Kv/Load", "p.Kv/Scan"]);
+    }
+
+    #[test]
+    fn crate_with_a_service_must_rewrite_its_code() {
+        let root = tempfile::tempdir().unwrap();
+        let crates = [
+            ("forgetful", "service Kv {}", ""),
+            ("messages", "message Put {}", ""),
+            ("rewritten", "service Kv {}", REWRITE_CALL),
+        ];
+        for (name, proto, script) in crates {
+            let dir = root.path().join("system").join(name);
+            fs::create_dir_all(dir.join("proto")).unwrap();
+            fs::write(dir.join("proto/api.proto"), proto).unwrap();
+            fs::write(dir.join("build.rs"), script).unwrap();
+        }
+        let findings = unrewritten_crates(root.path()).unwrap();
+        assert_eq!(findings.len(), 1, "{findings:?}");
+        assert!(findings[0].starts_with("system/forgetful/build.rs"), "{findings:?}");
     }
 
     #[test]
