@@ -291,8 +291,10 @@ compare("load balancers", async (user, twins) => {
   await twins.act("Delete", {}, "reject");
   writeFileSync("users", "ada:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n");
   await twins.act("Add access rule", { Name: "staff", "Path prefixes": "/admin", Login: "basic", "htpasswd file": "users" });
+  await twins.act("Edit access rule", { "Except these methods": "OPTIONS HEAD" });
+  await user.row(/staff.*except.*OPTIONS/).waitFor();
   await twins.act("Edit access rule", { Login: "forward", "Pool of auth servers": "spare", "Headers to copy": "Remote-User" });
-  await twins.act("Edit access rule", { Login: "none", "Allowed clients": "10.0.0.0/8" });
+  await twins.act("Edit access rule", { Login: "none", "Allowed clients": "10.0.0.0/8", "Except these methods": "" });
   await twins.act("Delete", {}, "staff");
   await twins.act("Add listener", { Port: 8081, "Host names": "a.test", "Default pool": "site" });
   await twins.act("Delete", {}, "8081");

@@ -11,6 +11,8 @@
 
 mod assets;
 mod config;
+#[cfg(test)]
+mod coverage;
 mod error;
 mod expiring;
 mod guard;

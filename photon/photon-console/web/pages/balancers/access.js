@@ -17,7 +17,7 @@ const isForward = ({ login }) => login === "forward";
 const loginOf = (rule) => (rule?.users.length ? "basic" : rule?.auth_pool_id ? "forward" : "none");
 
 /**
- * @param {"hosts" | "paths" | "except_paths" | "allowed_cidrs" | "denied_cidrs" | "no_login_cidrs" | "auth_headers"} name
+ * @param {"hosts" | "paths" | "except_paths" | "except_methods" | "allowed_cidrs" | "denied_cidrs" | "no_login_cidrs" | "auth_headers"} name
  * @param {string} item The field of the list's message.
  * @param {Lb.AccessRule} [rule]
  */
@@ -28,6 +28,13 @@ const scopeSettings = (rule) => [
   { ...list("hosts", "hosts", rule), label: "Hosts", flag: "host", hint: "Empty: all." },
   { ...list("paths", "paths", rule), label: "Path prefixes", flag: "path", hint: "Such as /admin. Empty: all." },
   { ...list("except_paths", "paths", rule), label: "Except these paths", flag: "except-path", advanced: true },
+  {
+    ...list("except_methods", "methods", rule),
+    label: "Except these methods",
+    flag: "except-method",
+    hint: "Such as OPTIONS, for browsers' preflights.",
+    advanced: true,
+  },
   { ...list("allowed_cidrs", "cidrs", rule), label: "Allowed clients", flag: "allow", hint: "CIDRs. Empty: all." },
   { ...list("denied_cidrs", "cidrs", rule), label: "Denied clients", flag: "deny", hint: "CIDRs.", advanced: true },
 ];
@@ -147,7 +154,7 @@ export const AccessRules = ({ listener, port, pools }) =>
     columns: {
       Name: (rule) => rule.name,
       Hosts: (rule) => scope(rule.hosts, []),
-      Paths: (rule) => scope(rule.paths, rule.except_paths),
+      Paths: (rule) => scope(rule.paths, [...rule.except_paths, ...rule.except_methods]),
       Clients: (rule) => scope(rule.allowed_cidrs, rule.denied_cidrs),
       Login: (rule) =>
         ({
