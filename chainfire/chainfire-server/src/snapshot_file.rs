@@ -33,7 +33,7 @@ pub enum FileError {
     /// The file has no trailing hash: it is truncated or is a raw database file.
     #[error(
         "the snapshot is cut short or damaged, or has no hash at its end, like member/snap/db of an etcd; \
-         --skip-hash-check restores one of those"
+         `chainfire snapshot restore --skip-hash-check` restores one of those"
     )]
     NoHash,
     /// The file is not a bbolt database.

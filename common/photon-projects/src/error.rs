@@ -41,7 +41,7 @@ pub enum EditError {
     },
     /// The node is not allowed to become a FlareDB and ChainFire voter.
     #[error(
-        "{name} may not hold the data of FlareDB and ChainFire: its join token was made without --voter; remove it, and join it again"
+        "{name} may not hold the data of FlareDB and ChainFire: its join token was made without --voter; remove it, and join it again with a token of `photon token create --join --voter`"
     )]
     NoVoter {
         /// The node's name.

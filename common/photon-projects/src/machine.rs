@@ -63,10 +63,10 @@ pub enum JoinError {
     #[error("the join token has expired; create a new one: photon token create --join")]
     Expired,
     /// Another node has the same name.
-    #[error("there is a node {0:?} already; choose another name with --name")]
+    #[error("there is a node {0:?} already; choose another name with `photon up --name`")]
     Name(String),
     /// Another node has the same address.
-    #[error("node {name:?} has the address {address} already; choose another one with --address")]
+    #[error("node {name:?} has the address {address} already; choose another one with `photon up --address`")]
     Address {
         /// The other node's name.
         name: String,

@@ -47,7 +47,7 @@ fn certificate_node_mismatch(node: &NodeConfig, tls: &Tls) -> Option<String> {
     (!matches_node).then(|| {
         let service = &identity.service;
         format!(
-            "tls.cert is of node {}, but node.id is {id}; make one for this node: photon pki issue --service {service} \
+            "tls.cert is of node {}, but node.id is {id}; make one for this node: photon pki issue … --service {service} \
              --node {id}",
             identity.node,
             id = node.id

@@ -57,7 +57,8 @@ pub(crate) enum AdoptError {
     /// The file looks like a fragment. An import replaces the zone, so it would delete all other records.
     #[error(
         "the file has no SOA and no NS record of {zone}, so it looks incomplete, and an import replaces all records; use \
-         --keep-apex to replace all but the SOA and NS records, or add records with photon dns record create"
+         `photon dns zone import --keep-apex` to replace all but the SOA and NS records, or add records with \
+         photon dns record create"
     )]
     Incomplete {
         /// The zone.
@@ -73,7 +74,7 @@ pub(crate) enum AdoptError {
     },
     /// The file lacks the required SOA or NS record.
     #[error(
-        "the file has no {missing} record of {zone}; add it, or create the zone first and import with --keep-apex"
+        "the file has no {missing} record of {zone}; add it, or create the zone first and use `photon dns zone import --keep-apex`"
     )]
     Missing {
         /// `SOA` or `NS`.
@@ -121,7 +122,7 @@ fn skipped_apex_note(soa: Option<&RrSet>, servers: Option<&RrSet>, current: &Ape
     if let Some(file_servers) = servers.map(format_hosts) {
         return Some(format!(
             "the file's SOA and NS records ({file_servers}) are another provider's and were skipped; the zone keeps its own \
-             ({zone_servers}). To take the file's: --replace-apex"
+             ({zone_servers}). To take the file's: photon dns zone import --replace-apex"
         ));
     }
     soa.map(|_| {

@@ -167,7 +167,9 @@ pub(crate) enum ObjectError {
     Subscription(#[from] SubscriptionError),
     #[error("bucket {0} still sends events to the webhook; see: photon storage event list")]
     WebhookInUse(String),
-    #[error("the webhook has pending events; wait for their delivery, or discard them with --force")]
+    #[error(
+        "the webhook has pending events; wait for their delivery, or discard them with `photon storage webhook delete --force`"
+    )]
     EventsPending,
     #[error("the object does not meet the precondition")]
     PreconditionFailed,

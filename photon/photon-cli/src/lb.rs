@@ -159,8 +159,8 @@ enum Command {
         #[command(flatten)]
         options: HistoryOptions,
     },
-    /// Show the access log, merged from all nodes. Enable it with --access-log on `create` or
-    /// `listener update`.
+    /// Show the access log, merged from all nodes. Enable it with `photon lb create --access-log` or
+    /// `photon lb listener update --access-log`.
     Logs(logs::Logs),
     /// Rename, enable or disable a load balancer, or set its description.
     Update(balancer::Update),

@@ -51,7 +51,7 @@ const OBJECT_EXAMPLES: &str = "Examples:
 
 const IMPORT_EXAMPLES: &str = "Examples:
   photon storage import --from https://minio.example.org:9000 --access-key ada --secret-key-file ada.secret
-  photon storage import --from https://s3.eu-west-1.amazonaws.com --region eu-west-1 photos backups
+  photon storage import --from https://s3.eu-west-1.amazonaws.com --region eu-west-1 --access-key ID photos backups
 
 Rerun the command to resume an interrupted import: objects already copied are skipped, and objects that differ
 are overwritten from the source. Exits with 0 when the import is complete.";

@@ -18,7 +18,7 @@ const SESSION_TOKEN_ENV: &str = "AWS_SESSION_TOKEN";
 /// Creates an S3 client whose certificate errors include a hint on configuring the CA.
 pub fn open(account: Account, trusted: &Trusted) -> Result<S3, Misuse> {
     let s3 = S3::new(account, trusted).map_err(|error| Misuse(error.to_string()))?;
-    Ok(s3.with_certificate_hint("check the CA: --ca FILE, or photon context show"))
+    Ok(s3.with_certificate_hint("check the CA: photon context show"))
 }
 
 /// Reads a remote S3 service's secret key from `file`. Without a file, reads the secret key and the optional

@@ -265,7 +265,7 @@ fn keep_owner(handle: &fs::File, model: &Path) -> io::Result<()> {
     fchown(handle, Some(model.uid()), Some(model.gid())).map_err(|error| {
         io::Error::new(
             error.kind(),
-            format!("its owner cannot be kept ({error}); update the units: photon install"),
+            format!("its owner cannot be kept ({error}); update the units: photon up --install"),
         )
     })
 }

@@ -82,7 +82,7 @@ fn change_address(paths: &Paths, node: &LocalNode) -> Result<()> {
     );
     ensure!(
         plan::read_node_count(&paths.data.join("nodes"))?.is_none_or(|nodes| nodes == 1),
-        "a cloud created with --nodes cannot get an address; back it up, then run: photon restore --rebuild --address {}",
+        "a cloud created with --nodes cannot get an address; back it up, then run: photon restore BACKUP --rebuild --address {}",
         node.address
     );
     let _lock = deployment::lock(&paths.data)?;

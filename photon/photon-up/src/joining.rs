@@ -125,7 +125,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let message = preflight::bind(&[address]).unwrap_err().to_string();
-        let advice = "`ss -ltnp` shows by which process, and --port moves the console, DNS, S3, EC2, Neutron or Octavia";
+        let advice = "`ss -ltnp` shows by which process, and `photon up --port` moves the console, DNS, S3, EC2, Neutron or Octavia";
         assert_eq!(message, format!("{address} is in use on this node; {advice}"));
         let foreign = preflight::bind(&["192.0.2.1:7001".parse().unwrap()]).unwrap_err().to_string();
         assert!(foreign.starts_with("192.0.2.1 is not an address of this node"), "{foreign}");

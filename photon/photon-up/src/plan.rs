@@ -21,7 +21,7 @@ pub(crate) fn plan(paths: &Paths, requested: Option<u16>) -> Result<Layout> {
     if let (Some(stored), Some(requested)) = (stored, requested) {
         ensure!(
             stored == requested,
-            "{} holds a cloud of {stored} nodes, --nodes asks for {requested}; leave it out to use the cloud that is \
+            "{} holds a cloud of {stored} nodes, `photon up --nodes` asks for {requested}; leave it out to use the cloud that is \
              there, or choose another directory with --data",
             paths.data.display()
         );

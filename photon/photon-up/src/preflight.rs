@@ -26,11 +26,14 @@ pub(crate) fn bind(addresses: &[SocketAddr]) -> Result<Vec<TcpListener>> {
     let bind = |address: &SocketAddr| match TcpListener::bind(address) {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
             bail!(
-                "{address} is in use on this node; `ss -ltnp` shows by which process, and --port moves the console, DNS, S3, EC2, Neutron or Octavia"
+                "{address} is in use on this node; `ss -ltnp` shows by which process, and `photon up --port` moves the console, DNS, S3, EC2, Neutron or Octavia"
             )
         }
         Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
-            bail!("{} is not an address of this node; give the right one with --address", address.ip())
+            bail!(
+                "{} is not an address of this node; give the right one with `photon up --address`",
+                address.ip()
+            )
         }
         result => result.with_context(|| format!("cannot listen on {address}")),
     };

@@ -40,7 +40,7 @@ pub struct Down {
     /// Data directory, as passed to `photon up --data`.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Leave instances running, e.g. for an upgrade. Those with --recovers need the node back within the
+    /// Leave instances running, e.g. for an upgrade. Those with failover need the node back within the
     /// fencing time, 60 seconds by default.
     #[arg(long)]
     keep_guests: bool,

@@ -61,7 +61,7 @@ pub(crate) struct Failover<'a> {
 impl Failover<'_> {
     pub(crate) fn protection(&self, relocation: Relocation) -> Protection {
         if !self.record.is_leased {
-            return Protection::Unprotected("not restarted since --recovers was set".to_owned());
+            return Protection::Unprotected("not restarted since its failover was enabled".to_owned());
         }
         let destination = self.record.destination.as_ref();
         let node = match destination {

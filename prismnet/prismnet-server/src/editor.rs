@@ -100,7 +100,7 @@ pub(crate) enum EditError {
     #[error("the subnet {subnet} has no address left")]
     SubnetExhausted { subnet: IpNet },
     #[error(
-        "the project has reached its budget with {used} addresses of {subnet}; release some, or ask an operator for more --external-addresses"
+        "the project has reached its budget with {used} addresses of {subnet}; release some, or ask an operator to run: photon project limit --external-addresses"
     )]
     AddressBudget { subnet: IpNet, used: u64 },
     #[error("{cidr} overlaps {other}, which already exists")]

@@ -66,7 +66,8 @@ pub(super) fn check(site: &Site<'_>, resolution: &Resolution, nodes: &NodeRecord
     }
     let location = format!("load balancer {} is at {}", site.balancer_name(), list(&own));
     let mismatch = format!("{location}, not at {}", list(&other));
-    let forwarded = format!("{mismatch}; if a router or CDN forwards the traffic, check with --address");
+    let forwarded =
+        format!("{mismatch}; if a router or CDN forwards the traffic, check with `photon why --address`");
     let step = match (&resolution.source, &site.floating_ip) {
         // A disabled load balancer releases its virtual IP.
         _ if endpoints.is_empty() && site.balancer.is_enabled => Layer::Address.broken(format!(

@@ -122,7 +122,8 @@ impl Api {
 
     /// Refuses to confirm a DS change that the parent is known to lack. Returns the KSK that was looked up.
     pub(super) async fn check_parent(&self, zone: &str) -> Result<Option<Box<[u8]>>, Status> {
-        const OVERRIDE: &str = "try again later, or pass --force if you are sure";
+        const OVERRIDE: &str =
+            "try again later, or use `photon dns dnssec confirm-ds --force` if you are sure";
         let name = apex(&zone_name(zone)?)?;
         let (_, mut settings) = self.read_settings(zone).await?;
         let dnssec = require_confirmable(&mut settings)?.clone();

@@ -80,13 +80,14 @@ impl Location {
     /// Parses a path, or `s3://BUCKET/KEY`.
     pub fn parse(text: &str, options: &S3Options) -> Result<Self> {
         let trust = options.ca.clone().map_or(Trusted::System, Trusted::Ca);
-        Self::with_account(text, &trust, || options.account(text))
+        Self::with_account(text, &trust, "check the CA: --ca FILE", || options.account(text))
     }
 
     /// Parses a location, and calls `account` if it is in S3.
     pub(super) fn with_account(
         text: &str,
         trust: &Trusted,
+        certificate_hint: &'static str,
         account: impl FnOnce() -> Result<Account>,
     ) -> Result<Self> {
         let Some((scheme, rest)) = text.split_once("://") else {
@@ -97,7 +98,7 @@ impl Location {
             scheme.eq_ignore_ascii_case("s3") && !bucket.is_empty(),
             Misuse("expected a path, or s3://BUCKET/PATH with --endpoint URL".to_owned())
         );
-        let s3 = storage::open(account()?, trust)?;
+        let s3 = storage::open(account()?, trust)?.with_certificate_hint(certificate_hint);
         Ok(Self::Remote {
             s3: Arc::new(s3),
             bucket: bucket.to_owned(),

@@ -100,7 +100,8 @@ pub(super) fn locate(target: &BackupTarget) -> Result<Location> {
     let BackupTarget { location, endpoint, region, access_key, secret_key, ca_pem, .. } = target.clone();
     let trust = if ca_pem.is_empty() { Trusted::System } else { Trusted::Pem(ca_pem) };
     let account = Account { endpoint, region, access_key, secret_key, session_token: None };
-    Location::with_account(&location, &trust, || Ok(account))
+    let hint = "set the target's CA: photon backup target add NAME LOCATION --ca FILE";
+    Location::with_account(&location, &trust, hint, || Ok(account))
 }
 
 /// Opens a target's repository. It never creates one, so an unmounted directory fails.

@@ -50,7 +50,7 @@ pub(super) async fn preview(backup: &Stores<'_>, live: &Stores<'_>) -> Result<()
         if !project_ids.contains(project_id) {
             remark(&format!(
                 "Warning: the backup lacks the project of namespace {name}. Only operators will reach it, with: \
-                 photon db --project {project_id}"
+                 photon db --project {project_id} …"
             ));
         }
     }

@@ -49,8 +49,9 @@ pub(crate) fn port(text: &str) -> Result<Port, String> {
         },
     };
     if number.contains(':') {
-        return Err("expected only a port, such as 80; set the address with `photon lb create --address IP`"
-            .to_owned());
+        return Err(
+            "expected only a port, such as 80; set the address with `photon lb create --address`".to_owned()
+        );
     }
     let number = number.parse().ok().filter(|number| *number > 0);
     let number =

@@ -131,7 +131,12 @@ fn expand_balancer(balancer: &mut Resource, declared: &Resources) -> Result<Vec<
     let mut specs: Vec<_> = ports.iter().map(|port| transport::listener_spec(*port, &name, &ports)).collect();
     // The command would read a name such as `shop.pem` as a file, so it gets a stand-in.
     let stand_in = certificate.as_str().map(|_| "certificate".to_owned());
-    Identity::for_hosts(stand_in, None, &[], ChallengeArgs::default()).apply(&name, &ports, &mut specs)?;
+    let mismatch = match stand_in {
+        Some(_) => "the key certificate needs an HTTPS port in the key listen, such as 443",
+        None => "an HTTPS port needs the key certificate",
+    };
+    let identity = Identity::for_hosts(stand_in, None, &[], ChallengeArgs::default());
+    identity.apply(&name, &ports, &mut specs).map_err(|_names_options| Error::msg(mismatch))?;
     for spec in specs {
         let protocol = FiberLb.json("ListenerSpec", &spec)?["protocol"].take();
         let mut values = json!({

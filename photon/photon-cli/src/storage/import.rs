@@ -109,7 +109,8 @@ impl Import {
             secret_key,
             session_token,
         };
-        open(account, &self.ca.clone().map_or(Trusted::System, Trusted::Ca))
+        let s3 = open(account, &self.ca.clone().map_or(Trusted::System, Trusted::Ca))?;
+        Ok(s3.with_certificate_hint("check the CA: --ca FILE"))
     }
 
     async fn routes(&self, source: &S3) -> Result<Vec<Route>> {

@@ -37,7 +37,7 @@ pub(super) struct ShutdownArgs {
     /// Power off without a guest shutdown. Data not yet written to disk is lost.
     #[arg(long)]
     now: bool,
-    /// Graceful shutdown timeout before a forced power-off. Default: the instance's --shutdown-timeout.
+    /// Graceful shutdown timeout before a forced power-off. Default: that of `photon vm update --shutdown-timeout`.
     #[arg(long, alias = "patience", value_name = "DURATION", value_parser = parse_duration, conflicts_with = "now")]
     timeout: Option<Duration>,
 }

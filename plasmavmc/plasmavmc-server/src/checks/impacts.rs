@@ -147,9 +147,11 @@ impl Prediction<'_> {
             }
             Some(Ok(target)) => self.outcome_on(target, record, aftermath),
             Some(Err(refusal)) => self.without_failover(record, refusal),
-            None if !record.recovers => self.without_failover(record, "--recovers is not set"),
+            None if !record.recovers => {
+                self.without_failover(record, "failover is off, see `photon vm update --recovers`")
+            }
             None if !record.is_leased => {
-                self.without_failover(record, "not restarted since --recovers was set")
+                self.without_failover(record, "not restarted since its failover was enabled")
             }
             None if !self.has_quorum => self.without_failover(record, "the database has no quorum"),
             None => (Outcome::Unknown, format!("node {} has no reservation for it", record.machine)),

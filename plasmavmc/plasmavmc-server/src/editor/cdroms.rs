@@ -28,7 +28,7 @@ impl Transaction<'_, '_> {
         record.driver_cdrom = self.resolve_iso("driver_cdrom", &request.driver_cdrom).await?;
         if let Some(displaced) = installer.and_then(|installer| record.cdrom.replace(installer)) {
             if !record.is_windows() || record.driver_cdrom.is_some() {
-                let accepted = "one ISO image, or two with --os windows";
+                let accepted = "one ISO image, or two with `photon vm launch … --os windows`";
                 return Err(InvalidField::new("cdrom", "another ISO image", accepted).into());
             }
             record.driver_cdrom = Some(displaced);

@@ -157,7 +157,7 @@ impl Transaction<'_, '_> {
 pub(super) fn check_devices(record: &InstanceRecord) -> Result<(), EditError> {
     match &record.hardware {
         _ if record.driver_cdrom.is_some() && !record.is_windows() => {
-            let accepted = "none: only an instance with --os windows has a second CD drive";
+            let accepted = "none: a second CD drive needs `photon vm update NAME --os windows`";
             Err(InvalidField::new("driver_cdrom", "an ISO image", accepted).into())
         }
         None if record.cdrom.is_some() => {

@@ -21,7 +21,8 @@ pub(crate) const IO_ERROR: &str =
     "a write has failed, usually because the node's disk is full; the guest continues when it succeeds";
 /// Likewise, the start of the status message after a crash.
 pub(crate) const RESTARTED: &str = "it was restarted, because the guest exited";
-const UNBOOTABLE: &str = "its BIOS has found nothing to boot; an image for UEFI needs --firmware uefi";
+const UNBOOTABLE: &str =
+    "its BIOS has found nothing to boot; an image for UEFI needs `photon vm update NAME --firmware uefi`";
 /// The remaining shutdown time is rounded up to a multiple of this.
 const COUNTDOWN_STEP_S: u64 = 5;
 

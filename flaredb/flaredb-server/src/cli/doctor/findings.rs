@@ -163,8 +163,8 @@ fn check_reachability(node: &NodeReport, nodes: &[NodeReport]) -> Option<Finding
         let advice = "take it out of --endpoints, or out of the context: photon context update";
         return Some(node.finding(Level::Warn, "answer", found, advice));
     }
-    let advice = "check that it is running and reachable at this address; if it is lost: flaredb member add a new \
-                  node, then flaredb member remove this one";
+    let advice = "check that it is running and reachable at this address; if it is lost, add a new node with \
+                  `flaredb member add`, then remove this one with `flaredb member remove`";
     Some(node.finding(Level::Bad, "answer", error.clone(), advice))
 }
 
@@ -316,7 +316,7 @@ fn check_certificate(
         let found = format!("{identity}, but this is node {}", diagnostics.node_id);
         let sharing_note = shared_identity_note(identity, nodes);
         let advice = format!(
-            "{sharing_note}issue one for this node: photon pki issue --service flaredb --node {}",
+            "{sharing_note}issue one for this node: photon pki issue … --service flaredb --node {}",
             diagnostics.node_id
         );
         return node.finding(Level::Warn, CHECK, found, &advice);

@@ -40,13 +40,17 @@ pub(crate) struct Orphans {
 enum OrphanError {
     #[error("it has no manifest: it belongs to an unfinished upload, or an earlier release wrote it")]
     NoManifest,
-    #[error("its project has no bucket {0}; create that, or name another one with --bucket")]
+    #[error(
+        "its project has no bucket {0}; create that, or name another one with `photon storage orphan recover --bucket`"
+    )]
     NoBucket(String),
     #[error("some of its parts are gone")]
     Incomplete,
     #[error("another request is resolving orphans; try again")]
     Contended,
-    #[error("it is locked; enable Object Lock for bucket {0}, or name another one with --bucket")]
+    #[error(
+        "it is locked; enable Object Lock for bucket {0}, or name another one with `photon storage orphan recover --bucket`"
+    )]
     NeedsLock(String),
     #[error("its data cannot be copied: {0}")]
     Copy(String),

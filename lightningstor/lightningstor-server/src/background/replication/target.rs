@@ -18,7 +18,7 @@ pub(crate) fn connect(target: &Target, sealing: &SealingKeys) -> Result<S3, Repl
     let secret_key = sealing.open(SEALING_PURPOSE, &target.sealed_secret_key)?.expose().to_owned();
     let trusted = if ca_pem.is_empty() { Trusted::System } else { Trusted::Pem(ca_pem) };
     Ok(S3::new(Account { endpoint, region, access_key, secret_key, session_token: None }, &trusted)?
-        .with_certificate_hint("specify the CA with --ca FILE"))
+        .with_certificate_hint("specify the CA with `photon storage replication set --ca`"))
 }
 
 /// Checks that the bucket exists and accepts the key, with a listing that is almost certainly empty.

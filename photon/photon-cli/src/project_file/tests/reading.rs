@@ -43,6 +43,15 @@ fn mistakes_give_the_line_and_the_nearest_name() {
 }
 
 #[test]
+fn mismatched_ports_and_certificate_name_keys_instead_of_options() {
+    let without_certificate = mistake("[load-balancer.web]\nlisten = ['443/https']");
+    let without_https = mistake("[load-balancer.web]\nlisten = ['80']\ncertificate = 'web'");
+
+    assert!(without_certificate.contains("needs the key certificate"), "{without_certificate}");
+    assert!(without_https.contains("an HTTPS port in the key listen"), "{without_https}");
+}
+
+#[test]
 fn unknown_variable_is_refused() {
     let message = try_file("[var]\ndomain = 'a'", &[("domian", "b")]).err().unwrap();
 

@@ -152,7 +152,7 @@ impl Job<'_> {
         {
             if passes > PASSES_MAX {
                 return Err(Failure::permanent(
-                    "the guest changes its memory faster than it can be copied; move it with --mode paused",
+                    "the guest changes its memory faster than it can be copied; use `photon vm move NAME --mode paused`",
                 ));
             }
             self.services.reports.progress(

@@ -18,7 +18,7 @@ unprotected() { at "$1" curl -fs 127.0.0.1:7305/metrics | grep -x "plasmavmc_unp
 is_protected() { photon -o json vm volume list | jq -e 'all(.copies | length > 0)' && unprotected n2 0; }
 
 photon vm update web --recovers true
-eventually prints "web (not restarted since --recovers was set; ID $id)" doctor
+eventually prints "web (not restarted since its failover was enabled; ID $id)" doctor
 unprotected n2 1
 photon vm restart web --now
 eventually is_protected

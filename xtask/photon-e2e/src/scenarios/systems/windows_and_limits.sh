@@ -26,7 +26,7 @@ reboot_prints() {
     } | script -qc '"$PHOTON" vm console setup' /dev/null
     prints "$1" photon vm log setup
 }
-refused 'two with --os windows' photon vm launch x setup --cdrom y --disk 1M
+refused '… --os windows' photon vm launch x setup --cdrom y --disk 1M
 photon vm launch x setup --os windows --cdrom y --disk 1M --memory 64M --no-network
 photon vm show setup | grep -E '^driver cd +y'
 refused 'second CD drive' photon vm update setup --os other
