@@ -45,6 +45,7 @@ use crate::{
     context::{self, Context},
     failure::Misuse,
     outcome::report,
+    output::remark,
     selection::stored,
 };
 
@@ -187,7 +188,9 @@ pub(crate) async fn run(login: Login, current: Option<&str>, timeout_s: u64) -> 
         Some(ca_hash) => Destination { name: login.name, voters: login.voters, ca_hash },
         None => Destination::from_context(current)?,
     };
-    let previous_session = replaced_context(&destination)?.as_ref().and_then(session::read);
+    let replaced = replaced_context(&destination)?;
+    let previous_session = replaced.as_ref().and_then(session::read);
+    let has_same_ca = replaced.as_ref().is_none_or(|old| has_ca(old, destination.ca_hash));
     let token = match (method, login.token.unwrap_or_default()) {
         (Some(method), _) => {
             let pin = CaPin(destination.ca_hash);
@@ -203,7 +206,10 @@ pub(crate) async fn run(login: Login, current: Option<&str>, timeout_s: u64) -> 
     let contact = contact.context("you are not logged in")?;
     let context = save_context(&destination, &token, contact.clone())?;
     let digest = token.trim().parse::<Token>()?.sha256_hex();
-    if let Some(replaced) = previous_session.filter(|session| session.sha256_hex() != digest) {
+    if !has_same_ca {
+        // The previous session is not sent to a server of another CA, which may belong to another cloud.
+        remark(&format!("context {} had another CA, and now trusts only the new one", destination.name));
+    } else if let Some(replaced) = previous_session.filter(|session| session.sha256_hex() != digest) {
         session::end_replaced(replaced, &contact.host, contact.ca, timeout).await;
     }
     report(&format!("logged in; the current context is {}", destination.name))?;
@@ -214,12 +220,19 @@ pub(crate) async fn run(login: Login, current: Option<&str>, timeout_s: u64) -> 
     Ok(())
 }
 
-/// Returns the context that the login replaces. Fails if its name belongs to another cloud.
-fn replaced_context(Destination { name, ca_hash, .. }: &Destination) -> Result<Option<Context>> {
+/// Also true if the context's CA file is lost.
+fn has_ca(context: &Context, ca_hash: [u8; 32]) -> bool {
+    fs::read(&context.ca).ok().is_none_or(|ca| authority_sha256(&ca) == Some(ca_hash))
+}
+
+/// Returns the context that the login replaces. Fails if its name belongs to another cloud. A cloud whose CA
+/// was replaced is recognized by a voter.
+fn replaced_context(destination: &Destination) -> Result<Option<Context>> {
+    let name = &destination.name;
     let old = Contexts::read(&Contexts::path()?)?.contexts.remove(name);
-    let is_same_cloud_login = |old: &Context| {
-        is_login(old) && fs::read(&old.ca).ok().is_none_or(|ca| authority_sha256(&ca) == Some(*ca_hash))
-    };
+    let shares_voter = |old: &Context| voters(old).iter().any(|voter| destination.voters.contains(voter));
+    let is_same_cloud_login =
+        |old: &Context| is_login(old) && (has_ca(old, destination.ca_hash) || shares_voter(old));
     ensure!(
         old.as_ref().is_none_or(is_same_cloud_login),
         Misuse(format!("there is a context {name:?} already; choose another name with --name"))

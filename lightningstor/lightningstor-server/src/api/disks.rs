@@ -37,15 +37,20 @@ impl DisksApi {
         })
     }
 
-    async fn check_drain(&self, disk: DiskId, reduces_redundancy: bool) -> Result<(), Status> {
+    async fn check_drain(&self, id: &str, disk: DiskId, reduces_redundancy: bool) -> Result<(), Status> {
         let Survey { view, model, .. } = Survey::take(&self.0).await;
         let Some(index) = view.index_of(disk) else { return Ok(()) };
-        model.check_drain(index, reduces_redundancy).map_err(|shortage| {
-            Status::failed_precondition(match shortage {
-                Shortage::Domains => "too few other disks could take its data; add one first, or accept fewer copies with --reduce-redundancy",
-                Shortage::Space => "its data does not fit into the free space of the other disks; add a disk, or delete objects",
-                Shortage::Availability => "the disks that could take its data are off or in maintenance; bring them back first",
-            })
+        model.check_drain(index, reduces_redundancy).map_err(|shortage| match shortage {
+            Shortage::Domains => Status::failed_precondition(format!(
+                "too few other disks could take its data; add one first, or accept fewer copies with: \
+                 photon storage disk drain {id} --reduce-redundancy"
+            )),
+            Shortage::Space => Status::failed_precondition(
+                "its data does not fit into the free space of the other disks; add a disk, or delete objects",
+            ),
+            Shortage::Availability => Status::failed_precondition(
+                "the disks that could take its data are off or in maintenance; bring them back first",
+            ),
         })
     }
 }
@@ -97,7 +102,7 @@ impl Disks for DisksApi {
     ) -> Result<Response<DrainDiskResponse>, Status> {
         authorize_operator(&request, Action::Admin)?;
         let DrainDiskRequest { id, is_cancelled, is_gone, reduces_redundancy } = request.into_inner();
-        let (disk, _) = self.find_disk(&id)?;
+        let (disk, known) = self.find_disk(&id)?;
         let state = match (is_cancelled, is_gone) {
             (false, false) => DiskState::Draining,
             (true, false) => DiskState::Used,
@@ -106,8 +111,11 @@ impl Disks for DisksApi {
                 return Err(Status::invalid_argument("is_cancelled and is_gone: at most one is accepted"));
             }
         };
+        // The drain of a node repeats that of its disks, and must keep what the operator has accepted.
+        let is_repeated = state == DiskState::Draining && known.record.state == DiskState::Draining;
+        let reduces_redundancy = reduces_redundancy || (is_repeated && known.record.reduces_redundancy);
         if state == DiskState::Draining {
-            self.check_drain(disk, reduces_redundancy).await?;
+            self.check_drain(&id, disk, reduces_redundancy).await?;
         }
         // An offline or failed disk keeps its state until it recovers.
         let change = |record: DiskRecord| match record.state {

@@ -20,6 +20,10 @@ pub(super) async fn login_by_name_works_through_nat(run: Run) -> Result<()> {
     script(run, "redundancy/nat.sh").await
 }
 
+pub(super) async fn advised_drain_and_login_commands_work(run: Run) -> Result<()> {
+    script(run, "redundancy/advice.sh").await
+}
+
 pub(super) async fn certificates_heal_after_wrong_clocks(run: Run) -> Result<()> {
     script(run, "redundancy/certificates.sh").await
 }

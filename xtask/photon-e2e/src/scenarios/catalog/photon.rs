@@ -65,6 +65,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   500 predictions::power_cuts_match_doctor_and_node_check "root ip jq nft iptables python3 curl dig ping cc qemu-system-x86_64 qemu-img" exclusive,
     Full Flaredb    62 redundancy::lost_voters_stop_after_recovery_and_restore "root ip nft jq",
     Full Flaredb     7 redundancy::login_by_name_works_through_nat "root ip nft",
+    Full Flaredb    79 redundancy::advised_drain_and_login_commands_work "root ip nft jq",
     Full Flaredb    49 redundancy::certificates_heal_after_wrong_clocks "root ip nft cc openssl python3",
     Full Flaredb    89 backups::killed_backups_harm_no_earlier_one "root ip jq python3 restic",
     Full Flaredb   150 backups::backup_upkeep_in_random_order_loses_nothing "root ip jq python3 restic nft iptables qemu-system-x86_64 qemu-img",
