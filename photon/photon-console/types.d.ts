@@ -37,8 +37,8 @@ interface Field {
   options?: Choice[] | (() => Promise<Choice[]>);
   /** The label of an empty first option. */
   blank?: string;
-  /** Recognizes the API's errors about this field, if they do not name it. */
-  errors?: RegExp;
+  /** The fields of the request that it sets, if their names differ. It shows the errors about them. */
+  apiNames?: string[];
   when?: (values: Values) => unknown;
   advanced?: boolean;
 }
@@ -74,7 +74,7 @@ interface Action {
   /** Keeps the dialog open to show what `run` returned. */
   result?: (returned: any) => Content;
   /** Offers ways out of an error. They open above the form, which keeps its input. */
-  fixes?: (message: string) => Actions;
+  fixes?: (suggestion: SuggestedFix) => Actions;
   /** Continues with another form, which gets what `run` returned. */
   nextStep?: (returned: any) => Action;
   /** Where to go on success. */
@@ -84,13 +84,26 @@ interface Action {
 interface BoundAction extends Action {
   project: string;
 }
-/** The API calls that have the effect of a command which a service suggests. */
+/** A change that a service suggests. An argument is absent if the user must choose it. */
+interface SuggestedFix {
+  kind: string;
+  arguments: Record<string, string>;
+}
+/** `photon.advice.v1.ErrorDetail`. An error of an earlier release has none of its fields. */
+interface ErrorDetail {
+  field?: string;
+  missing?: string;
+  reason?: string;
+  fix?: SuggestedFix;
+}
+/** The API calls for one kind of suggestion. */
 interface Fix extends Pick<Action, "role" | "danger" | "isGlobal" | "run" | "result"> {
-  /** The words after `photon`. An upper-case word is a variable, whose value has the same name in lower case. */
-  pattern: string;
+  kind: string;
+  /** The words after `photon`, as in `FixKind::command`. An upper-case word is the argument with that name in lower case. */
+  command: string;
   label: (values: Values) => string;
   text?: (values: Values) => string;
-  /** For the variables that a service may leave open, by printing their names. */
+  /** For the arguments that a service may leave to the user. */
   fields?: Field[];
 }
 type RowAction<Row> = (row: Row) => Action;

@@ -19,6 +19,9 @@ const STORED_MESSAGES: [&str; 8] = [
 /// Messages that the CLI prints as JSON.
 const PRINTED_MESSAGES: [&str; 3] = ["Impact", "KindImpact", "NodeCheck"];
 
+/// Released messages stay `Eq` and `Hash`, which prost does not derive for one that holds a `Fix`.
+const HASHED_MESSAGES: [&str; 2] = ["Fix", "Problem"];
+
 fn main() -> Result<(), Box<dyn Error>> {
     // The last file names the OpenAPI document.
     let files = [
@@ -38,7 +41,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(files, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?).join("descriptors.bin");
     fs::write(out, descriptors.encode_to_vec())?;
-    let mut builder = tonic_prost_build::configure().bytes(".");
+    let mut builder = tonic_prost_build::configure().bytes(".").btree_map(".photon.cloud.v1.Fix");
+    for message in HASHED_MESSAGES {
+        builder = builder.message_attribute(format!(".photon.cloud.v1.{message}"), "#[derive(Eq, Hash)]");
+    }
     for message in STORED_MESSAGES {
         let attributes = "#[derive(serde::Serialize, serde::Deserialize)] #[serde(default)]";
         builder = builder.message_attribute(format!(".photon.cloud.v1.{message}"), attributes);
@@ -48,7 +54,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             builder.message_attribute(format!(".photon.cloud.v1.{message}"), "#[derive(serde::Serialize)]");
     }
     builder.compile_fds(descriptors)?;
-    photon_grpc_build::share_unary_calls()?;
+    photon_grpc_build::rewrite_generated_code()?;
     for file in files {
         println!("cargo:rerun-if-changed=proto/{file}");
     }

@@ -12,7 +12,7 @@ use flashdns_proto::v1::{
     CheckOwnedNameRequest, OwnedName, SetOwnedNamesRequest, host_names_client::HostNamesClient,
     owned_names_client::OwnedNamesClient,
 };
-use photon_runtime::{Condition, ConfigError, Context, next_tick};
+use photon_runtime::{Condition, ConfigError, Context, advice::from_service, next_tick};
 use tokio::time::Instant;
 use tonic::{Status, transport::Channel};
 
@@ -148,8 +148,7 @@ impl Publisher {
             project_id: project.unwrap_or_default().to_owned(),
         };
         let result = client.check_owned_name(request).await;
-        let response =
-            result.map_err(|status| Status::new(status.code(), format!("FlashDNS: {}", status.message())))?;
+        let response = result.map_err(|status| from_service("FlashDNS", &status))?;
         Ok(response.into_inner().name)
     }
 

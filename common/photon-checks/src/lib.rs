@@ -8,7 +8,7 @@ mod server;
 
 pub use self::{
     server::{Checker, serve},
-    v1::{Impact, Kind, Node, NodeLoss, Outcome, PublicPort, ResourceProblem},
+    v1::{Fix, Impact, Kind, Node, NodeLoss, Outcome, PublicPort, ResourceProblem},
 };
 
 /// The largest request or response, which holds about 100,000 impacts.

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use crate::{Impact, Kind, Node, NodeLoss, Outcome, PublicPort, ResourceProblem};
+use photon_runtime::advice;
+
+use crate::{Fix, Impact, Kind, Node, NodeLoss, Outcome, PublicPort, ResourceProblem};
 
 impl Outcome {
     /// Whether the resource is known to work, at the latest after a failover.
@@ -109,6 +111,13 @@ impl ResourceProblem {
             fix: fix.into(),
             ..Self::default()
         }
+    }
+
+    /// Adds the change that the text of the fix suggests, if there is one.
+    #[must_use]
+    pub fn with_fix(mut self, fix: impl Into<Option<advice::Fix>>) -> Self {
+        self.fixes.extend(fix.into().map(|fix| Fix { kind: fix.kind, arguments: fix.arguments }));
+        self
     }
 }
 

@@ -75,6 +75,9 @@ impl Checks for Api {
         for problem in &mut problems {
             problem.project = self.project_name(&problem.project_id);
             problem.fix = format!("{} --project {}", problem.fix, problem.project);
+            for fix in &mut problem.fixes {
+                fix.arguments.insert("project".to_owned(), problem.project.clone());
+            }
             problem.message.truncate(problem.message.floor_char_boundary(MESSAGE_TEXT_BYTES_MAX));
         }
         Ok(Response::new(ResourceProblems { problems }))

@@ -6,7 +6,9 @@
 
 use std::marker::PhantomData;
 
-use photon_runtime::{Action, MemberRole, Principal, Resource, authorize, errors::chain, principal};
+use photon_runtime::{
+    Action, MemberRole, Principal, Resource, advice::not_found, authorize, errors::chain, principal,
+};
 use tonic::{Request, Status};
 
 use crate::{DEFAULT_PROJECT, Projects};
@@ -220,7 +222,7 @@ impl Projects {
             } else {
                 format!("{requested_project:?}")
             };
-            Status::not_found(format!("there is no project {quoted}"))
+            not_found("project", format!("there is no project {quoted}"))
         })
     }
 

@@ -114,7 +114,7 @@ impl Holder {
     /// # Errors
     /// If a field is too long, or the caller may not act for the holder's service.
     pub fn admit(&self, caller: &Principal) -> Result<(), Status> {
-        self.validate().map_err(|error| Status::invalid_argument(error.to_string()))?;
+        self.validate().map_err(|error| error.to_status())?;
         Ok(authorize(caller, Action::Write, &Resource::Namespace(&self.service))?)
     }
 

@@ -2,6 +2,8 @@
 
 use std::{fmt, ops::RangeInclusive};
 
+use photon_runtime::advice::{ErrorDetail, Fix, Reason};
+use tonic::{Code, Status};
 use uuid::Uuid;
 
 /// The maximum length of a name, description or tag.
@@ -15,12 +17,20 @@ pub struct InvalidField {
     field: String,
     found: String,
     accepted: String,
+    reason: Option<Reason>,
+    fix: Option<Box<Fix>>,
 }
 
 impl InvalidField {
     /// Creates an error from the field's name, its value and a description of the valid values.
     pub fn new(field: &str, found: impl fmt::Display, accepted: impl Into<String>) -> Self {
-        Self { field: field.to_owned(), found: found.to_string(), accepted: accepted.into() }
+        Self {
+            field: field.to_owned(),
+            found: found.to_string(),
+            accepted: accepted.into(),
+            reason: None,
+            fix: None,
+        }
     }
 
     /// Creates the error for an invalid pagination token.
@@ -38,6 +48,29 @@ impl InvalidField {
     #[must_use]
     pub fn in_list(self, list: &str, index: usize) -> Self {
         Self { field: format!("{list}[{index}].{}", self.field), ..self }
+    }
+
+    /// Adds a reason by which clients recognize the error.
+    #[must_use]
+    pub fn with_reason(self, reason: Reason) -> Self {
+        Self { reason: Some(reason), ..self }
+    }
+
+    /// Adds a change after which the value is valid.
+    #[must_use]
+    pub fn with_fix(self, fix: Fix) -> Self {
+        Self { fix: Some(Box::new(fix)), ..self }
+    }
+
+    /// Returns the error's structure, for its status.
+    pub fn detail(&self) -> ErrorDetail {
+        let detail = ErrorDetail::for_field(&self.field).with_fix(self.fix.as_deref().cloned());
+        self.reason.into_iter().fold(detail, ErrorDetail::with_reason)
+    }
+
+    /// Returns the error as `INVALID_ARGUMENT`.
+    pub fn to_status(&self) -> Status {
+        self.detail().status(Code::InvalidArgument, self.to_string())
     }
 }
 

@@ -17,7 +17,10 @@ pub use self::{report::PROCESS_METADATA, warning::Warning};
 
 /// The readiness of the process. Clones share the state.
 #[derive(Debug, Clone)]
-pub struct Health(watch::Sender<Readiness>);
+pub struct Health {
+    readiness: watch::Sender<Readiness>,
+    fixes: warning::Fixes,
+}
 
 /// A snapshot of the process's readiness, as `/readyz` reports it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -42,12 +45,12 @@ pub struct State {
 #[derive(Debug, Clone)]
 pub struct Condition {
     name: &'static str,
-    health: watch::Sender<Readiness>,
+    health: Health,
 }
 
 impl Default for Health {
     fn default() -> Self {
-        Self(watch::Sender::new(Readiness::default()))
+        Self { readiness: watch::Sender::new(Readiness::default()), fixes: warning::Fixes::default() }
     }
 }
 
@@ -61,23 +64,23 @@ impl Readiness {
 impl Health {
     /// Adds a condition, which is unmet until it is reported through the returned handle.
     pub fn condition(&self, name: &'static str) -> Condition {
-        let condition = Condition { name, health: self.0.clone() };
+        let condition = Condition { name, health: self.clone() };
         condition.not_ready("not reported yet");
         condition
     }
 
     /// Returns the current readiness.
     pub fn readiness(&self) -> Readiness {
-        self.0.borrow().clone()
+        self.readiness.borrow().clone()
     }
 
     /// Subscribes to readiness changes.
     pub fn watch(&self) -> watch::Receiver<Readiness> {
-        self.0.subscribe()
+        self.readiness.subscribe()
     }
 
     pub(crate) fn drain(&self) {
-        self.0.send_modify(|readiness| readiness.draining = true);
+        self.readiness.send_modify(|readiness| readiness.draining = true);
     }
 }
 
@@ -98,7 +101,7 @@ impl Condition {
     }
 
     fn set(&self, state: State) {
-        self.health.send_if_modified(|readiness| {
+        self.health.readiness.send_if_modified(|readiness| {
             let previous = readiness.conditions.insert(self.name, state);
             previous.as_ref() != readiness.conditions.get(self.name)
         });

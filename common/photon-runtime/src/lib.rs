@@ -84,6 +84,7 @@ pub use health::{Condition, Health};
 pub use identity::Identity;
 pub use metrics::Metrics;
 pub use open_port::{OpenPort, OpenTls, Origin, TlsVersion, common_name};
+pub use photon_advice as advice;
 pub use photon_dial::{
     FollowedFile, aligned_interval, follow_ca_file, follow_certificate_file, follow_token_file, next_tick,
     period_start, unloadable_files,

@@ -10,10 +10,12 @@ use std::{
     str::FromStr,
 };
 
-use flashdns_proto::v1::{SetAcmeChallengeRequest, owned_names_client::OwnedNamesClient};
+use flashdns_proto::v1::{
+    CheckAcmeChallengeRequest, SetAcmeChallengeRequest, owned_names_client::OwnedNamesClient,
+};
 use photon_addresses::{channel, dns::Publisher};
 use photon_records::{Holder, declarations::dry_run};
-use photon_runtime::{ConfigError, Context};
+use photon_runtime::{ConfigError, Context, advice::from_service};
 use plasmavmc_proto::v1::{ResolvePortsRequest, ResolvePortsResponse, groups_client::GroupsClient};
 use prismnet_proto::{
     hosts::ALIASES,
@@ -22,7 +24,7 @@ use prismnet_proto::{
         hosts_client::HostsClient,
     },
 };
-use tonic::{Response, Status, transport::Channel};
+use tonic::{Code, Response, Status, transport::Channel};
 use uuid::Uuid;
 
 use crate::{
@@ -82,10 +84,13 @@ impl Cloud {
         let mut members = Vec::new();
         for batch in queries.chunks(RESOLVE_BATCH_SIZE) {
             let request = ResolveMembersRequest { project: project.to_owned(), members: batch.to_vec() };
-            let result = self.hosts()?.resolve_members(request).await;
-            members.extend(into_message("PrismNET", result)?.members);
+            if dry_run::is_active() {
+                members.extend(stand_ins::resolve(self.hosts()?, request).await?);
+            } else {
+                let result = self.hosts()?.resolve_members(request).await;
+                members.extend(into_message("PrismNET", result)?.members);
+            }
         }
-        stand_ins::resolve(queries, &mut members);
         Ok(members)
     }
 
@@ -132,6 +137,31 @@ impl Cloud {
         ))
     }
 
+    fn owned_names(&self) -> Result<OwnedNamesClient<Channel>, Status> {
+        self.zones
+            .clone()
+            .map(OwnedNamesClient::new)
+            .ok_or_else(|| Status::failed_precondition("DNS-01 challenges need the setting dns_api"))
+    }
+
+    /// Checks that a zone can hold a domain's DNS-01 records.
+    pub(crate) async fn check_acme_challenge(&self, domain: &str) -> Result<(), Status> {
+        let request = CheckAcmeChallengeRequest {
+            owner: SERVICE.to_owned(),
+            domain: domain.trim_start_matches("*.").to_owned(),
+        };
+        match into_message("FlashDNS", self.owned_names()?.check_acme_challenge(request).await) {
+            // Release 0.4 has only a method that can also change the zone.
+            Err(status) if status.code() == Code::Unimplemented => {
+                if !dry_run::skips("whether a zone can hold the DNS challenge") {
+                    self.set_acme_challenge(domain, "", false).await?;
+                }
+                Ok(())
+            }
+            result => result.map(drop),
+        }
+    }
+
     /// Adds or removes a DNS-01 record; with an empty value, only checks that a zone holds it. Returns
     /// whether that zone has secondaries.
     pub(crate) async fn set_acme_challenge(
@@ -140,17 +170,13 @@ impl Cloud {
         value: &str,
         remove: bool,
     ) -> Result<bool, Status> {
-        let channel = self
-            .zones
-            .clone()
-            .ok_or_else(|| Status::failed_precondition("DNS-01 challenges need the setting dns_api"))?;
         let request = SetAcmeChallengeRequest {
             owner: SERVICE.to_owned(),
             domain: domain.trim_start_matches("*.").to_owned(),
             value: value.to_owned(),
             remove,
         };
-        let result = OwnedNamesClient::new(channel).set_acme_challenge(request).await;
+        let result = self.owned_names()?.set_acme_challenge(request).await;
         Ok(into_message("FlashDNS", result)?.has_secondaries)
     }
 
@@ -181,7 +207,5 @@ pub(crate) fn parse<T: FromStr>(text: &str) -> Result<T, Status> {
 
 /// Extracts the response message, or prefixes the error with the service's name.
 fn into_message<T>(service: &str, result: Result<Response<T>, Status>) -> Result<T, Status> {
-    result
-        .map(Response::into_inner)
-        .map_err(|status| Status::new(status.code(), format!("{service}: {}", status.message())))
+    result.map(Response::into_inner).map_err(|status| from_service(service, &status))
 }

@@ -39,7 +39,7 @@ use metadata_store::{StoreError, Version};
 use photon_projects::Projects;
 pub(crate) use photon_records::Stored;
 use photon_records::{Cleanups, CommitError, MetadataBudget, PageError, Scheduled, TransactionRunner};
-use photon_runtime::feature_level::FeatureGate;
+use photon_runtime::{advice::Fix, feature_level::FeatureGate};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -108,7 +108,7 @@ pub(crate) enum EditError {
     #[error("the pool already has a member at {address}")]
     MemberExists { address: SocketAddr },
     #[error("the {} is in use by {by} {user}", kind.display_name())]
-    InUse { kind: Kind, by: String, user: String },
+    InUse { kind: Kind, by: String, user: String, fix: Option<Box<Fix>> },
     #[error("expected_version: the current version is {found}, not {expected}")]
     VersionMismatch { expected: Version, found: Version },
     #[error(transparent)]
@@ -123,9 +123,12 @@ pub(crate) enum EditError {
     AcmeDisabled,
     #[error(transparent)]
     Vault(#[from] VaultError),
-    /// An error with its own status code, such as one from another service.
+    /// An error with its own status code.
     #[error("{1}")]
     Service(tonic::Code, String),
+    /// A finished status, such as one from another service.
+    #[error("{}", .0.message())]
+    Forwarded(Box<tonic::Status>),
     /// The commit failed. An oversized commit is reported as [`Self::TooLarge`] instead.
     #[error(transparent)]
     Commit(CommitError),
@@ -142,7 +145,7 @@ impl From<CommitError> for EditError {
 
 impl From<tonic::Status> for EditError {
     fn from(status: tonic::Status) -> Self {
-        Self::Service(status.code(), status.message().to_owned())
+        Self::Forwarded(Box::new(status))
     }
 }
 
@@ -330,6 +333,7 @@ impl Editor {
         if let Some((_, pending)) = edit.vip.into_inner() {
             let failure = result.as_ref().err().map(|error| match error {
                 EditError::Service(code, _) => *code,
+                EditError::Forwarded(status) => status.code(),
                 EditError::Commit(error) => error.code(),
                 _ => tonic::Code::InvalidArgument,
             });

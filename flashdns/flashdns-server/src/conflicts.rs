@@ -6,7 +6,11 @@ use std::{iter::successors, time::Duration};
 
 use flashdns_core::Name;
 use photon_projects::{DomainGrants, Projects, domains::normalize};
-use photon_runtime::{Condition, errors::chain};
+use photon_runtime::{
+    Condition,
+    advice::{Fix, FixKind},
+    errors::chain,
+};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -23,7 +27,7 @@ const PERIOD: Duration = Duration::from_secs(5);
 
 pub(crate) struct Conflict {
     pub(crate) problem: String,
-    pub(crate) command: String,
+    pub(crate) fix: Fix,
 }
 
 pub(crate) struct ConflictMonitor {
@@ -42,10 +46,12 @@ impl ConflictMonitor {
             let grants = self.projects.domains_changed(None).await;
             match self.inspect(&grants).await.as_deref() {
                 Ok([]) => condition.ok(),
-                Ok([conflict]) => condition.warn(&conflict.problem, &conflict.command),
+                Ok([conflict]) => {
+                    condition.warn_with_fix(&conflict.problem, conflict.fix.to_string(), conflict.fix.clone())
+                }
                 Ok([first, rest @ ..]) => {
                     let problem = format!("{} (and {} more)", first.problem, rest.len());
-                    condition.warn(&problem, &first.command);
+                    condition.warn_with_fix(&problem, first.fix.to_string(), first.fix.clone());
                 }
                 Err(error) => tracing::warn!(error = %chain(error), "could not check for name conflicts"),
             }
@@ -80,24 +86,24 @@ impl ConflictMonitor {
         owner: &Owner,
     ) -> Result<Option<Conflict>, EditError> {
         let name = normalize(&zone.current.record.name);
-        let (reason, command) = match grants.owner(&name) {
+        let (reason, fix) = match grants.owner(&name) {
             Some(grant) if grant.project != owner.project => {
                 let grantee = self.projects.name(grant.project);
-                let command = format!("photon dns zone assign {} {grantee}", shell_quote(&name));
-                (format!("is granted to project {grantee}"), command)
+                let fix = FixKind::AssignZone.fix().with("zone", &name).with("project", &grantee);
+                (format!("is granted to project {grantee}"), fix)
             }
             _ if owner.is_approved => return Ok(None),
             Some(_) => return self.approve(zone, owner).await.map(|()| None),
             None => match self.enclosing(zone.current.zone.name().parent()) {
                 Some(parent_zone) if self.project_of(&parent_zone).as_ref() != Some(&owner.project) => {
-                    let command = format!("photon dns zone unassign {}", shell_quote(&name));
-                    (format!("hides a part of the zone {parent_zone}"), command)
+                    let fix = FixKind::UnassignZone.fix().with("zone", &name);
+                    (format!("hides a part of the zone {parent_zone}"), fix)
                 }
                 _ => return Ok(None),
             },
         };
         let problem = format!("zone {name} of project {} {reason}", self.projects.name(&owner.project));
-        Ok(Some(Conflict { problem, command }))
+        Ok(Some(Conflict { problem, fix }))
     }
 
     fn inspect_host(&self, project: &str, host: &str) -> Option<Conflict> {
@@ -105,10 +111,10 @@ impl ConflictMonitor {
         let owner = self.project_of(&zone).filter(|owner| owner != project)?;
         let owner = self.projects.name(&owner);
         let project = self.projects.name(project);
-        let suffix = shell_quote(host.strip_prefix("*.").unwrap_or(host));
+        let suffix = host.strip_prefix("*.").unwrap_or(host);
         Some(Conflict {
             problem: format!("project {project} serves {host}, which is in a zone of project {owner}"),
-            command: format!("photon dns domain grant {suffix} {project}"),
+            fix: FixKind::GrantDomain.fix().with("domain", suffix).with("project", &project),
         })
     }
 
@@ -134,13 +140,4 @@ impl ConflictMonitor {
     fn project_of(&self, zone: &Name) -> Option<String> {
         self.primary.directory.get(zone)?.project().map(str::to_owned)
     }
-}
-
-/// Quotes a tenant-chosen name as one argument of a command that an operator may paste into a shell.
-pub(crate) fn shell_quote(name: &str) -> String {
-    let separator = if name.starts_with('-') { "-- " } else { "" };
-    if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) {
-        return format!("{separator}{name}");
-    }
-    format!("{separator}'{}'", name.replace('\'', r"'\''"))
 }

@@ -4,8 +4,8 @@
 //! of record sets in its original generation even if the zone is imported meanwhile.
 
 use metadata_store::{LazyStore, Record, StoreError};
-use photon_records::{Listed, PageError, code};
-use photon_runtime::errors::chain;
+use photon_records::{Listed, PageError, code, validation::InvalidField};
+use photon_runtime::{advice::invalid_field, errors::chain};
 use tonic::Status;
 
 /// Separates the prefix from the store's token. It never occurs in a key.
@@ -33,8 +33,7 @@ impl PageToken {
         if text.is_empty() {
             return Ok(PageToken::first(base_prefix.to_owned()));
         }
-        let invalid_token =
-            || Status::invalid_argument("page_token: invalid for this list; start again without it");
+        let invalid_token = || invalid_field("page_token", "invalid for this list; start again without it");
         let (prefix, token) = text.split_once(SEPARATOR).ok_or_else(invalid_token)?;
         if !prefix.starts_with(base_prefix) {
             return Err(invalid_token());
@@ -52,7 +51,7 @@ impl PageToken {
         let request = (u32::try_from(size).unwrap_or(u32::MAX), self.position.as_str());
         let page = photon_records::page(store, &self.prefix, request, |record| item(record).map(Some)).await;
         let mut page = page.map_err(|error| match &error {
-            PageError::Token(_) => Status::invalid_argument(error.to_string()),
+            PageError::Token(token) => InvalidField::page_token(token).to_status(),
             PageError::Store(error) => Status::new(code(error), chain(error).to_string()),
         })?;
         if !page.next_page_token.is_empty() {

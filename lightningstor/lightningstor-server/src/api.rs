@@ -32,7 +32,12 @@ use metadata_store::{Compare, MetadataStore as _, Record, StoreError, Token, Ver
 use photon_projects::{Grant, Project, Projects, SYSTEM_PROJECT, ownership::Ownership};
 use photon_records::declarations::current_mark;
 use photon_runtime::{
-    Action, Resource, UserRef, authorize, errors::chain, feature_level::FeatureGate, principal,
+    Action, Resource, UserRef,
+    advice::{invalid_field, not_found},
+    authorize,
+    errors::chain,
+    feature_level::FeatureGate,
+    principal,
 };
 use tonic::{Request, Response, Status};
 
@@ -146,8 +151,8 @@ impl Api {
         let project = self.project(caller, &project).await?;
         caller.allow(key_action(is_read_only), &project.id)?;
         if comment.len() > COMMENT_BYTES_MAX {
-            let message = format!("comment: {} bytes, expected at most {COMMENT_BYTES_MAX}", comment.len());
-            return Err(Status::invalid_argument(message));
+            let description = format!("{} bytes, expected at most {COMMENT_BYTES_MAX}", comment.len());
+            return Err(invalid_field("comment", description));
         }
         let sealed = self.objects.catalog.seal(id, scope.as_ref(), secret);
         let needs = match is_read_only {
@@ -171,7 +176,7 @@ impl Api {
     async fn check_scope(&self, caller: &Caller, scope: &KeyScope) -> Result<(), Status> {
         let Some(name) = &scope.bucket else {
             return match scope.is_append_only {
-                true => Err(Status::invalid_argument("bucket: required for an append-only key")),
+                true => Err(invalid_field("bucket", "required for an append-only key")),
                 false => Ok(()),
             };
         };
@@ -222,7 +227,7 @@ async fn find_project(projects: &Projects, caller: &Caller, id_or_name: &str) ->
     let project = projects.find(reference).await.map_err(|error| store_status(&error))?;
     let project = project.filter(|project| caller.sees(&project.id));
     project.inspect(|project| photon_runtime::audit::current().set_project(&project.id)).ok_or_else(|| {
-        Status::not_found(format!("there is no project {reference:?}; see: photon project list"))
+        not_found("project", format!("there is no project {reference:?}; see: photon project list"))
     })
 }
 
@@ -239,15 +244,16 @@ fn key_creation(id: &str, record: &AccessKeyRecord) -> Result<Change, Status> {
 
 fn key_scope(bucket: &str, prefix: &str, lifetime_s: u64) -> Result<KeyScope, Status> {
     if bucket.is_empty() && !prefix.is_empty() {
-        return Err(Status::invalid_argument("prefix: requires a bucket"));
+        return Err(invalid_field("prefix", "requires a bucket"));
     }
     if prefix.len() > PREFIX_BYTES_MAX || prefix.ends_with('*') {
-        return Err(Status::invalid_argument(
-            "prefix: expected the literal start of object keys, at most 1024 bytes, without a wildcard",
+        return Err(invalid_field(
+            "prefix",
+            "expected the literal start of object keys, at most 1024 bytes, without a wildcard",
         ));
     }
     if lifetime_s > LIFETIME_S_MAX {
-        return Err(Status::invalid_argument("lifetime_s: expected at most 100 years"));
+        return Err(invalid_field("lifetime_s", "expected at most 100 years"));
     }
     Ok(KeyScope {
         bucket: Some(bucket.to_owned()).filter(|bucket| !bucket.is_empty()),
@@ -259,7 +265,7 @@ fn key_scope(bucket: &str, prefix: &str, lifetime_s: u64) -> Result<KeyScope, St
 
 /// Fails if a required field is empty.
 fn require_field(field: &str, value: &str) -> Result<(), Status> {
-    if value.is_empty() { Err(Status::invalid_argument(format!("{field}: required"))) } else { Ok(()) }
+    if value.is_empty() { Err(invalid_field(field, "required")) } else { Ok(()) }
 }
 
 fn new_key_id(prefix: &str) -> String {
@@ -303,8 +309,7 @@ fn store_status(error: &StoreError) -> Status {
 /// Parses pagination fields into a limit and a continuation token.
 fn parse_page(page_size: u32, page_token: String) -> Result<(usize, Option<Token>), Status> {
     let token = Some(page_token).filter(|token| !token.is_empty()).map(|token| token.parse::<Token>());
-    let token =
-        token.transpose().map_err(|error| Status::invalid_argument(format!("page_token: {error}")))?;
+    let token = token.transpose().map_err(|error| invalid_field("page_token", error))?;
     let limit = if page_size == 0 { PAGE_MAX } else { page_size.min(PAGE_MAX) };
     Ok((usize::try_from(limit).unwrap_or(usize::MAX), token))
 }

@@ -2,6 +2,8 @@
 
 mod aliases;
 pub(crate) mod duration;
+#[cfg(test)]
+mod fixes;
 mod help;
 pub(crate) mod json;
 #[cfg(test)]

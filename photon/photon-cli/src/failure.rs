@@ -4,8 +4,11 @@ use std::process::ExitCode;
 
 use flaredb_client::commands::Failure;
 use photon_client::failure::{exit_code, find_cause};
-use photon_runtime::operator::Exit;
 pub(crate) use photon_runtime::operator::{Misuse, usage};
+use photon_runtime::{
+    advice::{ErrorDetail, FixKind, reworded, shell_quote},
+    operator::Exit,
+};
 use tonic::{Code, Status};
 
 use crate::selection::{self, hint};
@@ -33,7 +36,7 @@ pub(crate) fn report(error: &anyhow::Error, is_dns_command: bool) -> ExitCode {
         None if find_cause::<Unhealthy>(error).is_some() => Exit::Unavailable,
         None => exit_code(error),
     };
-    let next = next_step(error, is_dns_command).map(hint::qualify);
+    let next = suggest_fix(error).or_else(|| next_step(error, is_dns_command).map(hint::qualify));
     let qualified = selection::project().and_then(|_| qualify(error));
     photon_runtime::operator::report(qualified.as_ref().unwrap_or(error).as_ref(), next.as_deref(), exit)
 }
@@ -48,12 +51,33 @@ fn qualify(error: &anyhow::Error) -> Option<anyhow::Error> {
         copy = Some(match (status, copy) {
             // A clone keeps the transport error, from which the status is described.
             (Some(status), _) if message == text => status.clone().into(),
-            (Some(status), _) => Status::new(status.code(), message).into(),
+            (Some(status), _) => reworded(status, message).into(),
             (None, Some(source)) => source.context(message),
             (None, None) => anyhow::Error::msg(message),
         });
     }
     copy
+}
+
+/// Formats the error's fix, for the kinds whose command the server's message does not have.
+fn suggest_fix(error: &anyhow::Error) -> Option<String> {
+    let fix = ErrorDetail::of(find_cause(error)?).fix?;
+    let purpose = match fix.known_kind()? {
+        FixKind::DeletePolicy => "change or delete the policy",
+        FixKind::DeleteAccessRule => "change or delete the access rule",
+        FixKind::SetPool | FixKind::SetCertificate => "give the listener another one",
+        FixKind::RemoveSniCertificate => "remove it from the listener",
+        FixKind::SetSecurityGroup => "give the port another one",
+        FixKind::CreateSubnet => "for more addresses",
+        FixKind::CreateGateway => "a floating IP needs a router",
+        _ => return None,
+    };
+    // The arguments are users' text, in which `hint::qualify` could find further commands.
+    let project = match hint::project().as_str() {
+        "" => String::new(),
+        name => format!(" --project {}", shell_quote(name)),
+    };
+    Some(format!("{purpose}: {fix}{project}"))
 }
 
 fn next_step(error: &anyhow::Error, is_dns_command: bool) -> Option<&'static str> {
@@ -74,7 +98,7 @@ fn next_step(error: &anyhow::Error, is_dns_command: bool) -> Option<&'static str
         Code::Unknown => "the outcome is unknown: check before you retry",
         // Only `Aborted` means a concurrent change. Other conflicts carry their own advice.
         Code::Aborted => "it was changed concurrently: show it again, then decide",
-        Code::NotFound if status.message().starts_with("there is no project") => selection::origin()?,
+        Code::NotFound if ErrorDetail::of(status).missing == "project" => selection::origin()?,
         // Some errors already name the `photon` command to run.
         Code::NotFound if is_dns_command && !status.message().contains("photon ") => {
             "list them with: photon dns zone list"
@@ -86,11 +110,26 @@ fn next_step(error: &anyhow::Error, is_dns_command: bool) -> Option<&'static str
 #[cfg(test)]
 mod tests {
     use anyhow::Context as _;
+    use photon_runtime::advice::Fix;
 
     use super::*;
 
     fn wrap_status(status: Status) -> anyhow::Error {
         Err::<(), _>(status).context("zone example.org. was not created").unwrap_err()
+    }
+
+    #[test]
+    fn fix_is_suggested_whatever_the_wording() {
+        let suggestion = |fix: Fix| {
+            let status = ErrorDetail::default().with_fix(fix).status(Code::FailedPrecondition, "reworded");
+            suggest_fix(&wrap_status(status))
+        };
+
+        assert_eq!(
+            suggestion(FixKind::SetPool.fix().with("listener", "Ada's")).as_deref(),
+            Some(r"give the listener another one: photon lb listener update 'Ada'\''s' --pool POOL")
+        );
+        assert_eq!(suggestion(Fix::from_parts("from_a_later_release".to_owned(), [])), None);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! The parsed command line, as the rules that apply to all commands see it.
 
+use std::collections::BTreeSet;
+
 use clap::{Arg, ArgMatches, Command, parser::ValueSource};
 
 use crate::convention::verbs::{self, Effect};
@@ -27,6 +29,11 @@ impl<'a> Invocation<'a> {
 
     pub(crate) fn is_read(&self) -> bool {
         verbs::effect(self.command.get_name()) == Some(Effect::Reads)
+    }
+
+    /// The long options that the subcommand accepts, with their dashes.
+    pub(crate) fn options(&self) -> BTreeSet<String> {
+        self.command.get_arguments().filter_map(Arg::get_long).map(|long| format!("--{long}")).collect()
     }
 
     pub(crate) fn argument(&self, id: &str) -> Option<&'a Arg> {

@@ -72,6 +72,7 @@ pub fn main(servers: Servers) -> ExitCode {
         Err(error) => return failure::usage(&error),
     };
     let invocation = Invocation::new(&command, &matches);
+    photon_client::translation::set_command_options(invocation.options());
     let is_dns_command = cli.is_dns_command();
     match outcome::run_with_format(cli.output, || run(cli, &invocation, &args, servers)) {
         Ok(()) => ExitCode::SUCCESS,

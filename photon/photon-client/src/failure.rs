@@ -9,6 +9,7 @@ use photon_projects::EditError;
 pub use photon_runtime::operator::Misuse;
 use photon_runtime::{
     ClientTls,
+    advice::ErrorDetail,
     operator::{ContextError, Exit},
 };
 use tonic::{Code, Status};
@@ -106,7 +107,8 @@ pub fn to_status(error: &anyhow::Error, other: Code) -> Status {
         }
         lines.push(cause.to_string());
     }
-    Status::new(code, lines.join("\n  because: "))
+    let detail = find_cause::<Status>(error).map(ErrorDetail::of).unwrap_or_default();
+    detail.status(code, lines.join("\n  because: "))
 }
 
 #[cfg(test)]

@@ -1,10 +1,19 @@
 //! Rewrites API errors in command-line terms: field names become options, and not-found errors point to the
 //! matching `list` command. Also formats suggested commands so that they can be pasted into a shell.
 
-use std::borrow::Cow;
+use std::{collections::BTreeSet, sync::OnceLock};
 
 use anyhow::{Context as _, Result};
-use tonic::{Code, Response, Status};
+pub use photon_runtime::advice::shell_quote;
+use photon_runtime::advice::{ErrorDetail, reworded};
+use tonic::{Response, Status};
+
+static COMMAND_OPTIONS: OnceLock<BTreeSet<String>> = OnceLock::new();
+
+/// Sets the options of the running command, such as `--mtu`. Errors then name no other option.
+pub fn set_command_options(options: BTreeSet<String>) {
+    COMMAND_OPTIONS.get_or_init(|| options);
+}
 
 /// Maps a service's API terms to its command-line terms.
 #[derive(Debug)]
@@ -15,7 +24,7 @@ pub struct Translation {
     pub fields: &'static [(&'static str, &'static str)],
     /// The entries of `fields` that an error about another field may mention, for example as a bound.
     pub referenced_fields: &'static [&'static str],
-    /// The prefix of each not-found message, with the command that lists those resources.
+    /// Each kind of resource that can be missing, with the command that lists it.
     pub list_hints: &'static [(&'static str, &'static str)],
 }
 
@@ -29,33 +38,40 @@ impl Translation {
         response.map(Response::into_inner).map_err(|status| self.explain(status)).with_context(error_context)
     }
 
-    /// Rewrites an error status in command-line terms.
+    /// Rewrites an error status in command-line terms. Only its detail decides how, and never its wording.
     pub fn explain(&self, status: Status) -> Status {
-        let status = match self.translate_fields(status.message()) {
-            Some(message) => Status::new(status.code(), message),
-            None => status,
-        };
-        let matches_message = |(prefix, _): &&(&str, &str)| status.message().starts_with(prefix);
-        match self.list_hints.iter().find(matches_message).filter(|_| status.code() == Code::NotFound) {
-            Some((_, list)) => Status::not_found(format!("{}; see {list}", status.message())),
+        let detail = ErrorDetail::of(&status);
+        if let Some(message) = self.translate_fields(&detail, status.message(), COMMAND_OPTIONS.get()) {
+            return reworded(&status, message);
+        }
+        match self.list_hints.iter().find(|(kind, _)| *kind == detail.missing) {
+            Some((_, list)) => reworded(&status, format!("{}; see {list}", status.message())),
             None => status,
         }
     }
 
-    /// Replaces field names with options in a validation error. Such an error starts with the field's path in
-    /// the request: `pools[0].delay_ms: 50 is not accepted`.
-    fn translate_fields(&self, message: &str) -> Option<String> {
-        let (field_path, detail) = message.split_once(": ")?;
-        let option = self.option(field_path.rsplit('.').next()?)?;
-        let replacements =
-            self.referenced_fields.iter().filter_map(|field| Some((*field, self.option(field)?)));
-        let detail =
-            replacements.fold(detail.to_owned(), |detail, (field, option)| detail.replace(field, option));
-        Some(format!("{option}: {detail}"))
-    }
-
-    fn option(&self, field: &str) -> Option<&'static str> {
-        self.fields.iter().find(|(name, _)| *name == field).map(|(_, option)| *option)
+    /// Starts the message of a validation error with the invalid field's option, if the command has that option.
+    fn translate_fields(
+        &self,
+        detail: &ErrorDetail,
+        message: &str,
+        command_options: Option<&BTreeSet<String>>,
+    ) -> Option<String> {
+        let exists = |name: &str| {
+            let option = name.split(' ').next().unwrap_or_default();
+            !option.starts_with("--") || command_options.is_none_or(|options| options.contains(option))
+        };
+        let option_of = |field: &str| {
+            let entry = self.fields.iter().find(|(name, option)| *name == field && exists(option));
+            entry.map(|(_, option)| *option)
+        };
+        let option = option_of(detail.field_names().next_back()?)?;
+        let mut description =
+            message.strip_prefix(&format!("{}: ", detail.field)).unwrap_or(message).to_owned();
+        for field in self.referenced_fields {
+            description = description.replace(field, option_of(field).unwrap_or(field));
+        }
+        Some(format!("{option}: {description}"))
     }
 
     /// Formats a shell-quoted command line for this service, with `--project` if `project` is not empty.
@@ -66,16 +82,6 @@ impl Translation {
     }
 }
 
-/// Quotes an argument for a shell if needed. Brackets are quoted because some shells treat them as globs.
-pub fn shell_quote(arg: &str) -> Cow<'_, str> {
-    let is_plain = |character: char| character.is_ascii_alphanumeric() || "-_.:/".contains(character);
-    if !arg.is_empty() && arg.chars().all(is_plain) {
-        Cow::Borrowed(arg)
-    } else {
-        Cow::Owned(format!("'{}'", arg.replace('\'', r"'\''")))
-    }
-}
-
 /// Returns `name`, or `id` if the resource has no name.
 pub fn name_or_id(name: &str, id: &str) -> String {
     if name.is_empty() { id.to_owned() } else { name.to_owned() }
@@ -83,36 +89,52 @@ pub fn name_or_id(name: &str, id: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use photon_runtime::advice::{invalid_field, not_found};
+
     use super::*;
 
     const TRANSLATION: Translation = Translation {
         subcommand: "lb",
         fields: &[("delay_ms", "--every"), ("timeout_ms", "--within"), ("protocol_port", "port")],
         referenced_fields: &["delay_ms"],
-        list_hints: &[("there is no pool", "photon lb pool list")],
+        list_hints: &[("pool", "photon lb pool list")],
     };
 
-    #[test]
-    fn validation_errors_name_cli_options() {
-        let translate =
-            |message: &str| TRANSLATION.explain(Status::invalid_argument(message)).message().to_owned();
-        assert_eq!(
-            translate("pools[0].timeout_ms: 9 is not accepted; accepted: 1 to delay_ms, which is 5"),
-            "--within: 9 is not accepted; accepted: 1 to --every, which is 5"
-        );
-        assert_eq!(
-            translate("protocol_port: 80 is taken on all machines"),
-            "port: 80 is taken on all machines"
-        );
-        assert_eq!(translate("weight: 300 is not accepted"), "weight: 300 is not accepted");
+    fn explain(status: Status) -> String {
+        TRANSLATION.explain(status).message().to_owned()
     }
 
     #[test]
-    fn not_found_suggests_list_command() {
-        let status = TRANSLATION.explain(Status::not_found("there is no pool \"wbe\" in the project"));
-        assert_eq!(status.message(), "there is no pool \"wbe\" in the project; see photon lb pool list");
-        let other = TRANSLATION.explain(Status::aborted("there is no pool any more"));
-        assert_eq!((other.code(), other.message()), (Code::Aborted, "there is no pool any more"));
+    fn validation_errors_name_cli_options() {
+        assert_eq!(
+            explain(invalid_field("pools[0].timeout_ms", "9 is not accepted; accepted: 1 to delay_ms")),
+            "--within: 9 is not accepted; accepted: 1 to --every"
+        );
+        assert_eq!(explain(invalid_field("protocol_port", "80 is taken")), "port: 80 is taken");
+        assert_eq!(explain(invalid_field("weight", "300 is not accepted")), "weight: 300 is not accepted");
+    }
+
+    #[test]
+    fn wording_decides_nothing() {
+        let invalid = reworded(&invalid_field("pools[0].timeout_ms", "9"), "Nine is too long.");
+        assert_eq!(explain(invalid), "--within: Nine is too long.");
+        assert_eq!(explain(not_found("pool", "Unknown: wbe")), "Unknown: wbe; see photon lb pool list");
+
+        for message in ["timeout_ms: 9 is not accepted", "there is no pool \"wbe\""] {
+            assert_eq!(explain(Status::not_found(message)), message);
+        }
+    }
+
+    #[test]
+    fn only_options_of_the_running_command_are_named() {
+        let detail = ErrorDetail::for_field("timeout_ms");
+        let translate = |option: &str| {
+            let options = BTreeSet::from([option.to_owned()]);
+            TRANSLATION.translate_fields(&detail, "timeout_ms: above delay_ms", Some(&options))
+        };
+
+        assert_eq!(translate("--within").as_deref(), Some("--within: above delay_ms"));
+        assert_eq!(translate("--every"), None);
     }
 
     #[test]

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use metadata_store::{Entity, MetadataStore, StoreError, Version, encode};
 use photon_join_proto::cloud::Problem;
 use photon_projects::Machine;
-use photon_runtime::roster::RosterNode;
+use photon_runtime::{advice::FixKind, roster::RosterNode};
 use serde::{Deserialize, Serialize};
 
 use super::problems::{
     processes::ProcessRow,
     quorum::{Vote, votes_by_store},
-    warning,
+    warning, with_fixes,
 };
 use crate::{build_roster, credentials::NODE_KEY};
 
@@ -143,10 +143,12 @@ pub async fn problems(store: &dyn MetadataStore, roster: &[RosterNode]) -> Resul
     let absences = Absences::read(store).await?;
     let problem = |RosterNode { name, keys, .. }: &RosterNode| {
         let (message, fix) = match keys.iter().find_map(|key| absences.nodes.get(key))? {
-            Absence::Maintenance => (IN_MAINTENANCE, format!("photon node maintenance {name} --cancel")),
-            Absence::Removal => ("the node's removal has not finished", format!("photon node remove {name}")),
+            Absence::Maintenance => (IN_MAINTENANCE, FixKind::EndMaintenance.fix().with("node", name)),
+            Absence::Removal => {
+                ("the node's removal has not finished", FixKind::RemoveNode.fix().with("name", name))
+            }
         };
-        Some(warning("maintenance", name, message, &fix))
+        Some(with_fixes(warning("maintenance", name, message, &fix.to_string()), [fix]))
     };
     Ok(roster.iter().filter_map(problem).collect())
 }

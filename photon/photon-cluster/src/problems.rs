@@ -11,7 +11,8 @@ pub mod quorum;
 pub mod resources;
 pub mod rules;
 
-use photon_join_proto::cloud::Problem;
+use photon_join_proto::cloud::{self, Problem};
+use photon_runtime::advice::Fix;
 
 pub use self::{
     prober::Prober,
@@ -47,8 +48,15 @@ fn problem(is_error: bool, kind: &str, subject: &str, message: &str, fix: &str) 
         severity: if is_error { ERROR } else { WARNING }.to_owned(),
         message: one_line(message),
         fix: one_line(fix),
-        since_unix_ms: 0,
+        ..Problem::default()
     }
+}
+
+/// Adds the changes that the text of a problem's fix suggests.
+pub fn with_fixes(mut problem: Problem, fixes: impl IntoIterator<Item = Fix>) -> Problem {
+    let fixes = fixes.into_iter().map(|fix| cloud::Fix { kind: fix.kind, arguments: fix.arguments });
+    problem.fixes.extend(fixes);
+    problem
 }
 
 /// Truncates a text and removes its control characters, because it may quote a user.

@@ -9,6 +9,8 @@ import { eventually, json, photon, shell, User } from "./driver.js";
 
 /** It has a quote, markup, and a command that must not become a button. */
 const GROUP = "<b>it's; photon net access close";
+/** A new problem is notified only after it has lasted for a while. */
+const NOTIFICATION_TIMEOUT_MS = 150_000;
 
 photon("project create shop");
 const editorToken = photon("token create editor --project shop --role editor");
@@ -29,13 +31,21 @@ for (const [name, subnet] of Object.entries({ front: "10.1.0", back: "10.2.0" })
 const editResponses = ({ page }, method, edit) =>
   page.route(`**/${method}`, async (route) => {
     // The request fails if the test has ended meanwhile.
-    const response = await route
-      .fetch()
-      .then((fetched) => fetched.json())
-      .catch(() => undefined);
-    if (!response) return route.abort();
+    const fetched = await route.fetch().catch(() => undefined);
+    const response = await fetched?.json().catch(() => undefined);
+    if (!fetched || !response) return route.abort();
     edit(response);
-    return route.fulfill({ json: response });
+    return route.fulfill({ status: fetched.status(), json: response });
+  });
+
+/**
+ * Replaces the wording of a call's error, or of its problems, as a later release might.
+ * @type {(user: User, method: string) => Promise<unknown>}
+ */
+const reword = (user, method) =>
+  editResponses(user, method, (response) => {
+    if (response.code) response.message = "Reworded; photon net encryption enable";
+    for (const problem of response.problems ?? []) problem.fix = "Reworded; photon net encryption enable";
   });
 
 test("a dead site is red everywhere, and a member repairs it from the overview", async () => {
@@ -75,8 +85,14 @@ test("a dead site is red everywhere, and a member repairs it from the overview",
 
 test("a form offers the fix for its error, and keeps its input", async () => {
   const user = await User.withToken(editorToken);
+  await reword(user, "CreateLoadBalancer");
   await user.go("Load balancers");
   const member = { "Send traffic to": "address", "IP address": "10.1.0.5" };
+  await user.open("Create load balancer", { Name: "taken", Port: 8080, ...member });
+  await user.submit();
+  await user.dialog.locator("[data-field=port][aria-invalid=true]").waitFor();
+  await user.button("Cancel").click();
+
   await user.open("Create load balancer", { Name: "named", Port: 8081, ...member, "DNS name": "www.named.test" });
   await user.submit();
   await user.button("Create zone").click();
@@ -119,41 +135,68 @@ test("each blocker between two ports is removed by its button", async () => {
   assert.equal(json("net floating-ip list --project shop").length, 1);
 });
 
-test("an operator's problems have buttons, and a problem's message has none", async (context) => {
+test("an operator's problems have buttons, whatever their wording", async (context) => {
+  let status = 200;
+  const receiver = createServer((_, response) => response.writeHead(status).end()).listen(8098);
+  context.after(() => receiver.close());
+  await once(receiver, "listening");
+  photon("notify add chat --webhook http://192.168.1.20:8098");
+  status = 500;
+
   photon("net access open");
   const user = await User.admin();
   await user.button("Close node access").waitFor();
   await user.audit("problems");
-  await user.remove("photon net access close", "Close node access");
+  await reword(user, "ListProblems");
+  await user.sees("Reworded");
+  assert.equal(await user.button("Enable encryption").count(), 0);
 
-  const receiver = createServer((_, response) => response.end()).listen(8098);
-  context.after(() => receiver.close());
-  await once(receiver, "listening");
-  photon("notify add chat --webhook http://192.168.1.20:8098");
-  photon("dns zone create shop.test");
-  let fix = "";
+  await user.button("Test channel").waitFor({ timeout: NOTIFICATION_TIMEOUT_MS });
+  status = 200;
+  await user.act("Test channel");
+  await eventually(() => assert.match(photon("audit"), /TestChannel/));
+  await user.remove("node access", "Close node access");
+
+  photon("project create rival");
+  await eventually(() => photon("dns zone create shop.test --project rival"));
+  photon("dns domain grant shop.test shop");
+  await user.act("Assign shop.test to shop");
+  await eventually(() => assert.match(inShop("dns zone list"), /shop\.test/));
+
+  // A zone that an operator creates for a project is approved, and so never in conflict.
+  const member = await User.withToken(editorToken);
+  const created = await member.request("POST", "/api/photon.flashdns.v1.Zones/CreateZone", { name: "inner.outer.test" });
+  assert.ok(created.ok(), await created.text());
+  photon("dns zone create outer.test");
+  await user.act("Unassign inner.outer.test");
+  await eventually(() => assert.doesNotMatch(inShop("dns zone list"), /inner\.outer\.test/));
+});
+
+test("fixes of rare problems apply, and an unknown kind has no button", async () => {
+  const user = await User.admin();
+  /** @type {SuggestedFix[]} */
+  let fixes = [];
   await editResponses(user, "ListProblems", (response) => {
-    response.problems = [{ id: "1", severity: "error", kind: "disk", subject: "n1", message: "photon node remove n1", fix }];
+    const text = "photon node remove n1";
+    response.problems = [{ id: "1", severity: "error", kind: "disk", subject: "n1", message: text, fix: text, fixes }];
   });
-  /** @type {[fix: string, label: string, check: string, expected: RegExp][]} */
+  // These problems need an upgrade from an old release, a second network card or several nodes.
+  /** @type {[kind: string, values: Values, label: string, check: string, expected: RegExp][]} */
   const cases = [
-    ["photon dns zone assign shop.test. shop", "Assign shop.test. to shop", "dns zone list --project shop", /shop\.test/],
-    ["photon dns zone unassign shop.test.", "Unassign shop.test.", "dns zone list --project shop", /^(?![^]*shop\.test)/],
-    ["photon dns domain grant granted.test shop", "Grant granted.test to shop", "dns domain list", /granted\.test/],
-    ["photon project limit shop --s3-requests 77", "Limit project shop", "project show shop", /requests.* 77/],
-    ["repair eth1, or run: photon net access uplink n1 eth0", "Make eth0 the uplink of n1", "net access show", /eth0/],
-    ["photon project limit shop --nat-connections 771 --s3-connections 9", "Limit project shop", "project show shop", /771/],
-    ["to accept that: photon storage scheme copies --reduce-redundancy", "Convert to copies", "storage status", /copies/],
-    ["repair the receiver and run `photon notify test`, or remove the channel", "Test channel", "audit", /TestChannel/],
+    ["grant_domain", { domain: "host.test", project: "shop" }, "Grant host.test to shop", "dns domain list", /host\.test/],
+    ["limit_s3_requests", { project: "shop", limit: "77" }, "Limit project shop", "project show shop", /requests.* 77/],
+    ["set_uplink", { node: "n1", device: "eth0" }, "Make eth0 the uplink of n1", "net access show", /eth0/],
+    ["limit_network", { project: "shop", nat_connection: "771" }, "Limit project shop", "project show shop", /771/],
+    ["reduce_redundancy", { scheme: "copies" }, "Convert to copies", "storage status", /copies/],
   ];
-  for (const [suggestion, label, check, expected] of cases) {
-    fix = suggestion;
+  for (const [kind, values, label, check, expected] of cases) {
+    fixes = [{ kind, arguments: values }];
     await user.act(label);
     await eventually(() => assert.match(photon(check), expected));
   }
-  fix = "photon net access close --unknown-option";
-  await user.sees(fix);
-  assert.equal(await user.page.locator(".fixes").count(), 0);
+  fixes = ["from_a_later_release", "constructor", "set_uplink"].map((kind) => ({ kind, arguments: {} }));
+  await user.page.locator(".fixes").waitFor({ state: "detached" });
+  await user.sees("photon node remove n1");
   await user.seesBadge("unhealthy", "bad");
 });
 

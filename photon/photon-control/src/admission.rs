@@ -9,6 +9,7 @@ use photon_join_proto::v1::{
 use photon_projects::{EditError, JoinError, JoiningNode, Machine, MachineKeys};
 use photon_records::unix_ms;
 use photon_runtime::{
+    advice::{invalid_field, invalid_request},
     errors::chain,
     pki::{is_proof, sha256_hex},
 };
@@ -56,7 +57,7 @@ impl Joining for Admission {
         check_clock(peer_ms, unix_ms())?;
         let address: IpAddr = address
             .parse()
-            .map_err(|_detail| Status::invalid_argument("the address is not an IP address"))?;
+            .map_err(|_detail| invalid_request("address", "the address is not an IP address"))?;
         let new_node = JoiningNode { name, address, keys: hash_keys(&keys)? };
         self.wait_for_shared_files().await;
         // The ledger is read before the files, so it never claims a change that they lack.
@@ -190,7 +191,7 @@ fn hash_keys(keys: &[Key]) -> Result<MachineKeys, Status> {
         keys.iter().map(|key| (key_file_stem(key), sha256_hex(&key.public_key))).collect();
     if hashes.len() < keys.len() || !hashes.contains_key(NODE_KEY) {
         let services = SERVICES.join(", ");
-        return Err(Status::invalid_argument(format!("keys: expected one each of {services}")));
+        return Err(invalid_field("keys", format!("expected one each of {services}")));
     }
     Ok(hashes)
 }

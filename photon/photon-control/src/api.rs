@@ -48,6 +48,7 @@ use photon_join_proto::{
 use photon_projects::{EditError, Editor, Projects};
 use photon_runtime::{
     Action, Authenticator, Context, GrpcServer, Resource,
+    advice::{ErrorDetail, invalid_field},
     audit::AuditLog,
     authorize,
     errors::chain,
@@ -232,7 +233,7 @@ fn not_a_voter() -> Status {
 
 fn require_field(field: &str, value: &str) -> Result<(), Status> {
     if value.is_empty() {
-        return Err(Status::invalid_argument(format!("{field}: this field is required")));
+        return Err(invalid_field(field, "this field is required"));
     }
     Ok(())
 }
@@ -246,5 +247,10 @@ pub(crate) fn edit_error_status(error: &EditError) -> Status {
         EditError::NoVoter { .. } => Code::FailedPrecondition,
         EditError::Store(_) => Code::Unavailable,
     };
-    Status::new(code, chain(error).to_string())
+    let detail = match error {
+        EditError::Invalid { field, .. } => ErrorDetail::for_field(field),
+        EditError::Missing { what, .. } => ErrorDetail::for_missing(what),
+        _ => ErrorDetail::default(),
+    };
+    detail.status(code, chain(error).to_string())
 }

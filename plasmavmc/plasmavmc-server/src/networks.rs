@@ -9,12 +9,13 @@ mod holders;
 mod lan;
 mod lookup;
 mod ports;
+mod provider;
 mod saved;
 mod stand_ins;
 
 use std::{error::Error as _, str::FromStr, time::Duration};
 
-use photon_runtime::{ClientTls, ConfigError, Context, client::ClientError, errors::chain};
+use photon_runtime::{ClientTls, ConfigError, Context, advice::reworded, client::ClientError, errors::chain};
 use prismnet_proto::v1::{
     ReportBackupServersRequest, backup_servers_client::BackupServersClient, networks_client::NetworksClient,
     ports_client::PortsClient,
@@ -74,7 +75,7 @@ impl Networks {
                 let reason = self.tls.explain(&status);
                 Status::unavailable(format!("PrismNET is unreachable at {}: {reason}", self.api))
             }
-            None => Status::new(status.code(), status.message()),
+            None => reworded(&status, status.message()),
         })
     }
 }

@@ -23,7 +23,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use photon_runtime::Condition;
+use photon_runtime::{Condition, advice::invalid_field};
 use photon_usage::{Archive, FILE_BYTES_MAX, Range, SAMPLE_INTERVAL, Values, Window};
 use plasmavmc_proto::v1::{
     InstanceUsage, MergeHistoryRequest, ReadHistoryRequest, ReadHistoryResponse, ReadSamplesRequest,
@@ -193,13 +193,12 @@ pub(crate) fn figures(values: Values) -> UsageFigures {
 }
 
 pub(crate) fn parse_range(number: i32) -> Result<Range, Status> {
-    Range::from_api(number).ok_or_else(|| {
-        Status::invalid_argument(format!("range: {number} is not an hour, day, week or month"))
-    })
+    Range::from_api(number)
+        .ok_or_else(|| invalid_field("range", format!("{number} is not an hour, day, week or month")))
 }
 
 fn parse_id(field: &str, text: &str) -> Result<Uuid, Status> {
-    text.parse().map_err(|_malformed| Status::invalid_argument(format!("{field}: expected a UUID")))
+    text.parse().map_err(|_malformed| invalid_field(field, "expected a UUID"))
 }
 
 fn disk_error(error: &std::io::Error) -> Status {

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use parking_lot::Mutex;
+use photon_runtime::advice::{Fix, FixKind};
 use prometheus_client::{
     collector::Collector,
     encoding::DescriptorEncoder,
@@ -75,17 +76,18 @@ const LEGACY_LIMITS: [(Budget, u64); 6] = [
 ];
 
 impl BudgetsRecord {
-    /// Gives unset budgets the limits of version 0.2. Returns the CLI options that set their defaults
-    /// instead.
-    pub(crate) fn fill_legacy_limits(&mut self) -> Vec<String> {
-        let mut options = Vec::new();
+    /// Gives unset budgets the limits of version 0.2. Returns the fix that sets their defaults instead,
+    /// without its project.
+    pub(crate) fn fill_legacy_limits(&mut self) -> Option<Fix> {
+        let mut filled = Vec::new();
         for (budget, limit) in LEGACY_LIMITS {
             self.limits.entry(budget.name().to_owned()).or_insert_with(|| {
-                options.push(format!("--{}s {}", budget.name().replace('_', "-"), budget.limit(None)));
+                filled.push(budget);
                 limit
             });
         }
-        options
+        let set_default = |fix: Fix, budget: &Budget| fix.with(budget.name(), budget.limit(None));
+        (!filled.is_empty()).then(|| filled.iter().fold(FixKind::LimitNetwork.fix(), set_default))
     }
 }
 
@@ -218,7 +220,7 @@ mod tests {
         let record = budgets.edit().entry("a".to_owned()).or_default();
         record.limits.insert(Budget::S3.name().to_owned(), 7);
         assert_eq!(
-            record.fill_legacy_limits().join(" "),
+            record.fill_legacy_limits().unwrap().args()[3..].join(" "),
             "--tracked-connections 262144 --nat-connections 32768 --dns-connections 512 \
              --metadata-connections 256 --service-packets 10000"
         );

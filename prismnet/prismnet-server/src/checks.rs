@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use metadata_store::{Backend, Record, Scan, StoreError};
 use photon_checks::{Checker, Impact, NodeLoss, ResourceProblem};
 use photon_records::{ChangedProjects, Stored, resources, scan_all};
-use photon_runtime::Context;
+use photon_runtime::{Context, advice::FixKind};
 use tokio::sync::Mutex;
 use tonic::Status;
 use uuid::Uuid;
@@ -63,8 +63,11 @@ impl Records {
         let name = format!("address {address}");
         let message =
             format!("floating IP {address} leads to a port on node {node}, which is not in the cloud");
-        let fix = format!("attach the port on another node, after: photon net unplug {}", port.id);
-        let mut problem = ResourceProblem::new("broken-reference", &floating_ip.project, &name, message, fix);
+        let fix = FixKind::UnplugPort.fix().with("port", port.id);
+        let advice = format!("attach the port on another node, after: {fix}");
+        let mut problem =
+            ResourceProblem::new("broken-reference", &floating_ip.project, &name, message, advice)
+                .with_fix(fix);
         problem.references = vec![port.id.to_string(), address.to_string()];
         Some(problem)
     }

@@ -17,6 +17,7 @@ mod view;
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
+use photon_runtime::advice::{Fix, FixKind, Reason};
 use prismnet_fabric::{Hop, Vni, reserved::ROUTED_NETWORK};
 use uuid::Uuid;
 
@@ -70,13 +71,19 @@ pub(crate) struct Diagnosis {
     pub(crate) outcome: Outcome,
     /// A one-sentence summary.
     pub(crate) message: String,
-    /// The arguments of a `photon net` command that would fix the problem. Empty if no command applies.
-    pub(crate) remedy: Vec<String>,
+    pub(crate) fix: Option<Fix>,
     pub(crate) steps: Vec<Step>,
     /// The packet's source and destination addresses.
     pub(crate) addresses: Option<(IpAddr, IpAddr)>,
     /// The drop reason, as a metric label. Empty if the packet is not dropped or cannot be sent at all.
     pub(crate) reason: &'static str,
+}
+
+impl Diagnosis {
+    /// The arguments of the fix's command after `photon net`.
+    pub(crate) fn remedy(&self) -> Vec<String> {
+        self.fix.iter().flat_map(Fix::args).skip(1).collect()
+    }
 }
 
 /// One decision on the packet's path.
@@ -169,7 +176,7 @@ impl TenantView {
             Some(probe) => Ok(self.build_diagnosis(probe, self.evaluate(probe, target_port), &labels)),
             None => {
                 let reason = "one has only IPv4 addresses, and the other only IPv6";
-                Ok(labels.stopped(Blocker::new(reason, &[])))
+                Ok(labels.stopped(Blocker::new(reason, None)))
             }
         }
     }
@@ -206,7 +213,9 @@ impl TenantView {
                 }
                 None => format!("port {name} has no floating IP"),
             };
-            return Ok(labels.stopped(Blocker::new(reason, &["floating-ip", "create", "--port", &name])));
+            return Ok(
+                labels.stopped(Blocker::new(reason, FixKind::CreateFloatingIp.fix().with("port", &name)))
+            );
         };
         if let Some(blocker) = self.network(vni).and_then(|(network, _)| self.missing_uplink_blocker(network))
         {
@@ -225,15 +234,14 @@ impl TenantView {
     /// query gave one.
     fn resolve_destination(&self, to: QueryEndpoint) -> Result<(Uuid, Option<IpAddr>), EditError> {
         let accepted = "a port of the project, because the address in from belongs to none of its ports";
+        let no_port = |to: String| InvalidField::new("to", to, accepted).with_reason(Reason::NoPortInvolved);
         match to {
             QueryEndpoint::Port(id) => Ok((id, None)),
             QueryEndpoint::Address(to) => {
-                let (id, _) = self
-                    .find_port_by_address(to, None)?
-                    .ok_or_else(|| InvalidField::new("to", to, accepted))?;
+                let (id, _) = self.find_port_by_address(to, None)?.ok_or_else(|| no_port(to.to_string()))?;
                 Ok((id, Some(to)))
             }
-            QueryEndpoint::Host => Err(InvalidField::new("to", "host", accepted).into()),
+            QueryEndpoint::Host => Err(no_port("host".to_owned()).into()),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Reserves load balancers' host names in FlashDNS, so that one project's zone cannot take another's name.
 
 use flashdns_proto::v1::{CheckAcmeDomainRequest, ProjectHostNames, SetHostNamesRequest};
-use photon_runtime::{Context, next_tick};
+use photon_runtime::{Context, advice::from_service, next_tick};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
@@ -76,5 +76,5 @@ fn to_request(hosts: &Hosts) -> SetHostNamesRequest {
 }
 
 fn with_flashdns_prefix(status: &Status) -> Status {
-    Status::new(status.code(), format!("FlashDNS: {}", status.message()))
+    from_service("FlashDNS", status)
 }

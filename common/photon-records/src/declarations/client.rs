@@ -105,7 +105,7 @@ impl CheckCallResponse {
     pub fn status(&self) -> Result<(), Status> {
         match Code::from(self.code) {
             Code::Ok => Ok(()),
-            code => Err(Status::new(code, &self.message)),
+            code => Err(Status::with_details(code, &self.message, self.details.clone().into())),
         }
     }
 }

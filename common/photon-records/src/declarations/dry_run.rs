@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, mem};
 
 use bytes::Bytes;
+use photon_runtime::advice::invalid_field;
 use tonic::{Code, Extensions, Status};
 
 use super::{
@@ -27,9 +28,10 @@ impl DryRun {
         for resource in resources {
             let is_full = self.planned.len() == PLANNED_MAX && !self.planned.contains(&resource);
             if is_full || resource.len() > PLANNED_BYTES_MAX {
-                return Err(Status::invalid_argument(format!(
-                    "planned: expected at most {PLANNED_MAX} entries of at most {PLANNED_BYTES_MAX} bytes"
-                )));
+                return Err(invalid_field(
+                    "planned",
+                    format!("expected at most {PLANNED_MAX} entries of at most {PLANNED_BYTES_MAX} bytes"),
+                ));
             }
             self.planned.insert(resource);
         }
@@ -43,6 +45,7 @@ impl DryRun {
             Err(status) => CheckCallResponse {
                 code: status.code().into(),
                 message: status.message().to_owned(),
+                details: status.details().to_vec(),
                 ..CheckCallResponse::default()
             },
         }

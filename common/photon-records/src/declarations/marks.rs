@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use metadata_store::{Record, StoreError};
+use photon_runtime::advice::invalid_field;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tonic::Status;
@@ -65,8 +66,8 @@ impl Mark {
         let mark = Self { file, name, notes };
         let bytes = serde_json::to_vec(&mark).map_or(usize::MAX, |json| json.len());
         if bytes > bytes_max {
-            let message = format!("declaration: {bytes} bytes, expected at most {bytes_max}");
-            return Err(Status::invalid_argument(message));
+            let description = format!("{bytes} bytes, expected at most {bytes_max}");
+            return Err(invalid_field("declaration", description));
         }
         Ok((mark != Self::default()).then_some(mark))
     }

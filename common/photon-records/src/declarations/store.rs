@@ -5,6 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use bytes::Bytes;
 use metadata_store::{Commit, MetadataStore, Page, Record, Scan, StoreError, Token, Version, Watch, Write};
 use parking_lot::Mutex;
+use photon_runtime::advice::invalid_field;
 use tonic::Status;
 
 use super::{
@@ -41,8 +42,8 @@ impl Expected {
         let kinds = schema.kinds.iter().filter(|kind| kind.has_id_in_key);
         let Some(kind) = kinds.clone().find(|kind| kind.name == resource.kind) else {
             let names: Vec<_> = kinds.map(|kind| kind.name).collect();
-            let message = format!("declaration.expected.kind: expected one of {}", names.join(", "));
-            return Err(Status::invalid_argument(message));
+            let description = format!("expected one of {}", names.join(", "));
+            return Err(invalid_field("declaration.expected.kind", description));
         };
         Ok(Self { prefix: kind.prefix, resource })
     }

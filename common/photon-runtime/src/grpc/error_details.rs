@@ -7,7 +7,7 @@
 use std::{
     error::Error as _,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, LazyLock},
     task::{Context, Poll},
 };
 
@@ -16,7 +16,8 @@ use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body::{Body as HttpBody, Frame};
-use prost::Message;
+use photon_advice::RpcStatus;
+use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage};
 use prost_types::Any;
 use serde_json::{Value, json, value::Serializer};
@@ -26,16 +27,9 @@ use super::{GrpcServer, json::CONTROL_API_OPTIONS, service::Handler};
 
 const TYPE_URL_PREFIX: &str = "type.googleapis.com/";
 
-/// `google.rpc.Status`.
-#[derive(Message)]
-struct RpcStatus {
-    #[prost(int32, tag = "1")]
-    code: i32,
-    #[prost(string, tag = "2")]
-    message: String,
-    #[prost(message, repeated, tag = "3")]
-    details: Vec<Any>,
-}
+/// The descriptors of the detail that all control APIs share.
+static SHARED_DETAILS: LazyLock<DescriptorPool> =
+    LazyLock::new(|| DescriptorPool::decode(photon_advice::FILE_DESCRIPTOR_SET).unwrap_or_default());
 
 impl GrpcServer {
     /// Declares that the services added so far put one message of the type `type_name` into the details of a
@@ -103,8 +97,7 @@ fn wrap_details(headers: &mut HeaderMap, type_name: &str) {
     }
     let Some(status) = Status::from_header_map(headers) else { return };
     let detail = Any { type_url: format!("{TYPE_URL_PREFIX}{type_name}"), value: status.details().to_vec() };
-    let wrapped =
-        RpcStatus { code: status.code().into(), message: status.message().to_owned(), details: vec![detail] };
+    let wrapped = RpcStatus::new(status.code(), status.message(), detail);
     // Base64 is always a valid header value.
     if let Ok(value) = HeaderValue::try_from(STANDARD_NO_PAD.encode(wrapped.encode_to_vec())) {
         headers.insert(Status::GRPC_STATUS_DETAILS, value);
@@ -134,7 +127,8 @@ pub(super) fn json_details(status: &Status) -> Option<&[Value]> {
 
 fn to_json(detail: &Any, pool: &DescriptorPool) -> Option<Value> {
     let type_name = detail.type_url.strip_prefix(TYPE_URL_PREFIX)?;
-    let message = DynamicMessage::decode(pool.get_message_by_name(type_name)?, &detail.value[..]).ok()?;
+    let descriptor = [pool, &SHARED_DETAILS].iter().find_map(|pool| pool.get_message_by_name(type_name))?;
+    let message = DynamicMessage::decode(descriptor, &detail.value[..]).ok()?;
     let fields = message.serialize_with_options(Serializer, &CONTROL_API_OPTIONS).ok()?;
     Some(json!({"type": type_name, "value": STANDARD_NO_PAD.encode(&detail.value), "debug": fields}))
 }

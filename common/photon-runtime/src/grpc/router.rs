@@ -326,6 +326,7 @@ fn reflection(
     descriptors: &[&'static [u8]],
 ) -> Result<ServerReflectionServer<impl ServerReflection>, RouterError> {
     let builder = tonic_reflection::server::Builder::configure()
+        .register_encoded_file_descriptor_set(photon_advice::FILE_DESCRIPTOR_SET)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET);
     let builder =
         descriptors.iter().fold(builder, |builder, set| builder.register_encoded_file_descriptor_set(set));

@@ -45,7 +45,7 @@ impl Server {
             }
         }
         let mut reply = Response::new(response(serving_status(&readiness)));
-        self.process.attach_report(&readiness, reply.metadata_mut());
+        self.process.attach_report(&self.health, &readiness, reply.metadata_mut());
         reply
     }
 

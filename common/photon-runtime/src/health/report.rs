@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use serde_json::{Value, json};
 use tonic::metadata::{BinaryMetadataValue, MetadataMap, MetadataValue};
 
-use super::Readiness;
+use super::{Health, Readiness};
 use crate::{levels, version};
 
 /// The metadata key of the JSON report in `grpc.health.v1.Health/Check` responses for the whole process.
@@ -40,9 +40,13 @@ impl ProcessInfo {
         })
     }
 
-    /// Adds the report to a response's metadata, unless it is too large.
-    pub(super) fn attach_report(&self, readiness: &Readiness, metadata: &mut MetadataMap) {
-        let text = self.report(readiness).to_string();
+    /// Adds the report and the fixes of its warnings to a response's metadata, as far as they fit.
+    pub(super) fn attach_report(&self, health: &Health, readiness: &Readiness, metadata: &mut MetadataMap) {
+        let mut report = self.report(readiness);
+        let without_fixes = report.to_string();
+        report["fixes"] = json!(health.fixes(readiness));
+        let text = Some(report.to_string()).filter(|text| text.len() <= METADATA_BYTES_MAX);
+        let text = text.unwrap_or(without_fixes);
         if text.len() <= METADATA_BYTES_MAX {
             let value: BinaryMetadataValue = MetadataValue::from_bytes(text.as_bytes());
             metadata.insert_bin(PROCESS_METADATA, value);

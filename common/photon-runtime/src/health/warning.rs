@@ -1,8 +1,17 @@
 //! Warnings: problems that need the operator, but leave the process ready.
 //!
-//! A warning is sent as the reason of a satisfied readiness condition, so older clients still show it.
+//! A warning is sent as the reason of a satisfied readiness condition, so older clients still show it. Its
+//! [`Fix`] is sent beside the conditions.
 
-use super::{Condition, Health};
+use std::{collections::BTreeMap, sync::Arc};
+
+use parking_lot::Mutex;
+use photon_advice::Fix;
+
+use super::{Condition, Health, Readiness};
+
+/// Each condition's latest fix, with the reason that it belongs to.
+pub(super) type Fixes = Arc<Mutex<BTreeMap<&'static str, (String, Fix)>>>;
 
 const PREFIX: &str = "warning: ";
 const SEPARATOR: &str = "; fix: ";
@@ -31,17 +40,38 @@ impl<'a> Warning<'a> {
 impl Health {
     /// Adds a condition that is met from the start.
     pub fn notice(&self, name: &'static str) -> Condition {
-        let condition = Condition { name, health: self.0.clone() };
+        let condition = Condition { name, health: self.clone() };
         condition.ok();
         condition
+    }
+
+    /// Returns the fixes of the warnings that `readiness` shows, by condition.
+    pub(super) fn fixes(&self, readiness: &Readiness) -> BTreeMap<&'static str, Fix> {
+        let fixes = self.fixes.lock();
+        let current = readiness.conditions.iter().filter_map(|(name, state)| {
+            let (reason, fix) = fixes.get(name)?;
+            (state.reason.as_ref() == Some(reason)).then(|| (*name, fix.clone()))
+        });
+        current.collect()
     }
 }
 
 impl Condition {
     /// Reports a [`Warning`] to operators. Each text is truncated at 400 bytes.
     pub fn warn(&self, problem: impl AsRef<str>, fix: impl AsRef<str>) {
-        self.ok_with(format!("{PREFIX}{}{SEPARATOR}{}", truncate(problem.as_ref()), truncate(fix.as_ref())));
+        self.ok_with(format_reason(problem.as_ref(), fix.as_ref()));
     }
+
+    /// Like [`Self::warn`], with the fix that the text of `advice` suggests.
+    pub fn warn_with_fix(&self, problem: impl AsRef<str>, advice: impl AsRef<str>, fix: Fix) {
+        let reason = format_reason(problem.as_ref(), advice.as_ref());
+        self.health.fixes.lock().insert(self.name, (reason.clone(), fix));
+        self.ok_with(reason);
+    }
+}
+
+fn format_reason(problem: &str, advice: &str) -> String {
+    format!("{PREFIX}{}{SEPARATOR}{}", truncate(problem), truncate(advice))
 }
 
 fn truncate(text: &str) -> String {
@@ -52,7 +82,26 @@ fn truncate(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use photon_advice::FixKind;
+
     use super::*;
+
+    #[test]
+    fn fix_is_reported_only_with_its_warning() {
+        let health = Health::default();
+        let notice = health.notice("access");
+        let fix = FixKind::CloseNodeAccess.fix();
+
+        notice.warn_with_fix("open", "close it", fix.clone());
+        let mut readiness = health.readiness();
+        assert_eq!(health.fixes(&readiness), BTreeMap::from([("access", fix)]));
+
+        // A caller who may not read the warning gets no reason.
+        readiness.conditions.values_mut().for_each(|state| state.reason = None);
+        assert_eq!(health.fixes(&readiness), BTreeMap::new());
+        notice.warn("another problem", "photon net access close");
+        assert_eq!(health.fixes(&health.readiness()), BTreeMap::new());
+    }
 
     #[test]
     fn warning_is_bounded_and_keeps_the_process_ready() {

@@ -54,8 +54,11 @@ impl Api {
         let resolutions = self.editor.cloud.resolve(project, &queries).await?;
         for (resolution, findings) in resolutions.into_iter().zip(findings) {
             let reason = resolution.error + &resolution.blocked_by;
+            let fix =
+                resolution.fix.map(|fix| fiberlb_proto::v1::Fix { kind: fix.kind, arguments: fix.arguments });
             for finding in findings.iter_mut().filter(|_| !reason.is_empty()) {
                 finding.message = format!("{}; {reason}", finding.message);
+                finding.fix.clone_from(&fix);
             }
         }
         Ok(())

@@ -1,11 +1,15 @@
 //! Maps edit errors to gRPC status codes.
 
-use photon_runtime::errors::chain;
+use photon_runtime::{
+    advice::{ErrorDetail, FixKind, Reason},
+    errors::chain,
+};
 use tonic::{Code, Status};
 
 use crate::{
     certificates::VaultError,
     editor::{AddressError, EditError},
+    metadata::keys::Kind,
     quota::QuotaError,
 };
 
@@ -34,9 +38,29 @@ impl From<EditError> for Status {
                 AddressError::InUse { .. } => Code::FailedPrecondition,
             },
             EditError::Service(code, _) => *code,
+            EditError::Forwarded(status) => status.code(),
             EditError::VersionMismatch { .. } => Code::Aborted,
             EditError::Commit(error) => error.code(),
         };
-        Self::new(code, chain(&error).to_string())
+        detail(&error).status(code, chain(&error).to_string())
+    }
+}
+
+fn detail(error: &EditError) -> ErrorDetail {
+    match error {
+        EditError::Invalid(error) => error.detail(),
+        EditError::Forwarded(status) => ErrorDetail::of(status),
+        EditError::NotFound { kind, .. } => ErrorDetail::for_missing(kind.display_name()),
+        EditError::NoPolicy { .. } => ErrorDetail::for_missing("policy"),
+        EditError::Address(AddressError::NoPool(_)) => ErrorDetail::for_missing("address pool"),
+        EditError::Address(AddressError::Taken(_)) => ErrorDetail::for_field("vip_address"),
+        EditError::PortTaken { .. } => ErrorDetail::for_field("protocol_port"),
+        EditError::VersionMismatch { .. } => ErrorDetail::for_field("expected_version"),
+        EditError::Exists { kind: Kind::Certificate, .. } => {
+            ErrorDetail::default().with_reason(Reason::CertificateExists)
+        }
+        EditError::InUse { fix, .. } => ErrorDetail::default().with_fix(fix.as_deref().cloned()),
+        EditError::AcmeDisabled => ErrorDetail::default().with_fix(FixKind::EnableAcme.fix()),
+        _ => ErrorDetail::default(),
     }
 }

@@ -8,7 +8,7 @@ use fiberlb_proto::v1::{
 };
 use metadata_store::{MetadataStore as _, StoreError, Version};
 use photon_records::Progress;
-use photon_runtime::Action;
+use photon_runtime::{Action, advice::not_found};
 use tonic::{Request, Response, Status};
 
 use super::{Api, Caller, wire};
@@ -80,7 +80,7 @@ impl Machines for Api {
         let key = keys::node(&name);
         let store = self.editor.store();
         let record = store.get(&key, Version::ABSENT).await.map_err(EditError::from)?;
-        let missing = || Status::not_found(format!("there is no node {}", quoted(&name)));
+        let missing = || not_found("node", format!("there is no node {}", quoted(&name)));
         let version = record.ok_or_else(missing)?.version;
         match store.compare_and_delete(&key, version).await {
             Err(StoreError::Conflict(_)) => Err(Status::failed_precondition(format!(

@@ -7,7 +7,7 @@ use fiberlb_proto::v1::{
     UsagePoint, usage_peers_client::UsagePeersClient, usage_peers_server::UsagePeers, usage_server::Usage,
 };
 use futures::future::join_all;
-use photon_runtime::{Action, Context, Resource, roster::Roster};
+use photon_runtime::{Action, Context, Resource, advice::invalid_field, roster::Roster};
 use photon_usage::{History, Range, Window, unix_s};
 use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status};
@@ -135,7 +135,7 @@ async fn read_local(
     request: &ReadHistoryRequest,
 ) -> Result<ReadHistoryResponse, Status> {
     let id = request.load_balancer_id.parse();
-    let id = id.map_err(|_malformed| Status::invalid_argument("load_balancer_id: expected a UUID"))?;
+    let id = id.map_err(|_malformed| invalid_field("load_balancer_id", "expected a UUID"))?;
     let window = Window::new(parse_range(request.range)?, request.end_unix_s);
     match local.read(id, window).await {
         Ok(history) => Ok(ReadHistoryResponse { slots: history.encode() }),
@@ -144,9 +144,8 @@ async fn read_local(
 }
 
 fn parse_range(number: i32) -> Result<Range, Status> {
-    Range::from_api(number).ok_or_else(|| {
-        Status::invalid_argument(format!("range: {number} is not an hour, day, week or month"))
-    })
+    Range::from_api(number)
+        .ok_or_else(|| invalid_field("range", format!("{number} is not an hour, day, week or month")))
 }
 
 /// Describes a node's failure for users. Transport errors are not quoted, because they contain addresses.

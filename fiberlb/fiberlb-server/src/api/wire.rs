@@ -279,8 +279,12 @@ pub(super) fn member_from_entry(
 }
 
 pub(super) fn findings(findings: Vec<Finding>) -> Vec<v1::Finding> {
-    let finding =
-        |Finding { gets_traffic, message, nodes }| v1::Finding { gets_traffic, message, machines: nodes };
+    let finding = |Finding { gets_traffic, message, nodes }| v1::Finding {
+        gets_traffic,
+        message,
+        machines: nodes,
+        fix: None,
+    };
     findings.into_iter().map(finding).collect()
 }
 

@@ -3,6 +3,7 @@
 use std::{fmt, ops::Range, sync::Arc};
 
 use photon_checks::ResourceProblem;
+use photon_runtime::advice::FixKind;
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric as _},
@@ -46,11 +47,13 @@ pub(super) fn problems(plan: &Plan, id: Uuid, now_unix_ms: u64) -> Vec<ResourceP
     }
     if let Some((user, expiry)) = user.zip(expiry) {
         let message = format!("certificate {name} of load balancer {user} {expiry}");
-        let fix = match record.acme {
+        let advice = match record.acme {
             Some(_) => format!("repair its renewal; see photon lb certificate show {argument}"),
             None => format!("photon lb certificate update {argument} --certificate FILE --key FILE"),
         };
-        let mut problem = ResourceProblem::new("site-certificate", project, &name, message, fix);
+        let fix = record.acme.is_none().then(|| FixKind::ReplaceCertificate.fix().with("certificate", id));
+        let mut problem =
+            ResourceProblem::new("site-certificate", project, &name, message, advice).with_fix(fix);
         problem.causes.push(id.to_string());
         problems.push(problem);
     }

@@ -31,7 +31,7 @@ impl Change for CreateDefaultPool<'_> {
         if let Some(pool) = listener.pool {
             let by = Kind::Pool.display_name().to_owned();
             let user = pool.to_string();
-            return Err(EditError::InUse { kind: Kind::Listener, by, user });
+            return Err(EditError::InUse { kind: Kind::Listener, by, user, fix: None });
         }
         let balancer = listener.balancer;
         let (balancer_version, _): (_, BalancerRecord) = transaction.object(Kind::Balancer, balancer).await?;
@@ -71,12 +71,12 @@ impl Change for DetachPool {
             if let Some(policy) = policies.find(|policy| policy.pools().contains(&self.id)) {
                 let by = "policy".to_owned();
                 let user = policy.id.to_string();
-                return Err(EditError::InUse { kind: Kind::Pool, by, user });
+                return Err(EditError::InUse { kind: Kind::Pool, by, user, fix: None });
             }
             let mut rules = listener.handling.access_rules.iter();
             if let Some(rule) = rules.find(|rule| rule.auth_pool() == Some(self.id)) {
                 let by = "access rule".to_owned();
-                return Err(EditError::InUse { kind: Kind::Pool, by, user: rule.name.clone() });
+                return Err(EditError::InUse { kind: Kind::Pool, by, user: rule.name.clone(), fix: None });
             }
             let listener =
                 ListenerRecord { pool: None, stamp: transaction.restamp(&listener.stamp), ..listener };

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use metadata_store::MetadataStore as _;
 use photon_records::UseRecord;
+use photon_runtime::advice::{Fix, FixKind};
 use uuid::Uuid;
 
 use super::{EditError, transaction::Transaction};
@@ -53,10 +54,8 @@ impl Transaction<'_, '_> {
         let prefix = keys::uses(id);
         let page = self.records.store().scan(&prefix, 1, None).await?;
         if let Some(user) = page.records.first() {
-            return Err(match Box::pin(self.describe_dependent(id, &user.key)).await {
-                Some((by, user)) => EditError::InUse { kind, by: by.display_name().to_owned(), user },
-                None => in_use(kind, &user.key),
-            });
+            let error = Box::pin(self.describe_dependent(kind, id, &user.key)).await;
+            return Err(error.unwrap_or_else(|| in_use(kind, &user.key)));
         }
         self.records.require_empty_prefix(prefix);
         Ok(())
@@ -66,22 +65,27 @@ impl Transaction<'_, '_> {
     pub(super) async fn ensure_used_only_by(&self, pool: Uuid, listeners: &[Uuid]) -> Result<(), EditError> {
         let [users] = self.dependents(Kind::Pool, pool, [Kind::Listener]).await?;
         let Some(user) = users.into_iter().find(|user| !listeners.contains(user)) else { return Ok(()) };
-        let described = self.describe_dependent(pool, &keys::used_by(pool, Kind::Listener, user)).await;
-        let user = described.map_or_else(|| user.to_string(), |(_, user)| user);
-        Err(EditError::InUse { kind: Kind::Pool, by: Kind::Listener.display_name().to_owned(), user })
+        let key = keys::used_by(pool, Kind::Listener, user);
+        let error = self.describe_dependent(Kind::Pool, pool, &key).await;
+        Err(error.unwrap_or_else(|| in_use(Kind::Pool, &key)))
     }
 
-    /// Names the dependent in a dependency key, and the part of it that uses `id`.
-    async fn describe_dependent(&self, id: Uuid, key: &str) -> Option<(Kind, String)> {
+    /// Builds an error that names the dependent in a dependency key, and the part of it that uses `id`.
+    async fn describe_dependent(&self, kind: Kind, id: Uuid, key: &str) -> Option<EditError> {
+        let error =
+            |by: Kind, user, fix| EditError::InUse { kind, by: by.display_name().to_owned(), user, fix };
         let user = keys::id_of(key)?;
         if key == keys::used_by(id, Kind::Pool, user) {
             let pool: PoolRecord =
                 self.current(&keys::object(Kind::Pool, self.project, user)).await.ok()??;
-            return Some((Kind::Pool, name_or_id(&pool.name, user)));
+            return Some(error(Kind::Pool, name_or_id(&pool.name, user), None));
         }
         let listener: ListenerRecord =
             self.current(&keys::object(Kind::Listener, self.project, user)).await.ok()??;
-        Some((Kind::Listener, name_or_id(&listener.name, user) + &describe_use(&listener, id)))
+        let name = name_or_id(&listener.name, user);
+        let (place, fix) = describe_use(&listener, kind, id);
+        let fix = fix.map(|fix| Box::new(fix.with("listener", &name)));
+        Some(error(Kind::Listener, name + &place, fix))
     }
 
     /// Returns the dependents of a resource for each of `user_kinds`. A dependent of any other kind is an
@@ -109,21 +113,31 @@ pub(super) fn name_or_id(name: &str, id: Uuid) -> String {
     if name.is_empty() { id.to_string() } else { name.to_owned() }
 }
 
-/// Where a listener uses a resource, unless that is its default pool or certificate.
-fn describe_use(listener: &ListenerRecord, id: Uuid) -> String {
+/// Returns where a listener uses a resource, unless that is its default pool or certificate, and how to end the use.
+fn describe_use(listener: &ListenerRecord, kind: Kind, id: Uuid) -> (String, Option<Fix>) {
     let handling = &listener.handling;
     if let Some(policy) = handling.policies.iter().find(|policy| policy.pools().contains(&id)) {
-        return format!(", in policy {}", name_or_id(&policy.name, policy.id));
+        let name = name_or_id(&policy.name, policy.id);
+        return (format!(", in policy {name}"), Some(FixKind::DeletePolicy.fix().with("policy", name)));
     }
     if let Some(rule) = handling.access_rules.iter().find(|rule| rule.auth_pool() == Some(id)) {
-        return format!(", in access rule {}", rule.name);
+        let fix = FixKind::DeleteAccessRule.fix().with("name", &rule.name);
+        return (format!(", in access rule {}", rule.name), Some(fix));
     }
-    let is_sni = listener.certificates.as_ref().is_some_and(|served| served.by_host.contains(&id));
-    if is_sni { ", as an SNI certificate".to_owned() } else { String::new() }
+    if listener.certificates.as_ref().is_some_and(|served| served.by_host.contains(&id)) {
+        let fix = FixKind::RemoveSniCertificate.fix().with("certificate", id);
+        return (", as an SNI certificate".to_owned(), Some(fix));
+    }
+    let fix = match kind {
+        Kind::Pool => Some(FixKind::SetPool.fix()),
+        Kind::Certificate => Some(FixKind::SetCertificate.fix()),
+        _ => None,
+    };
+    (String::new(), fix)
 }
 
 /// Builds the error from the key of a dependency record.
 fn in_use(kind: Kind, key: &str) -> EditError {
     let (by, user) = keys::parse_dependent(key);
-    EditError::InUse { kind, by: by.to_owned(), user: user.to_owned() }
+    EditError::InUse { kind, by: by.to_owned(), user: user.to_owned(), fix: None }
 }

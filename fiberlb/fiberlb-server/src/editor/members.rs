@@ -84,13 +84,14 @@ impl Change for DeleteMember {
         let (version, record) = read_member(transaction, &self.slot, self.expected).await?;
         if let Some(host) = &record.host {
             let user = format!("{host}; drain it, or remove {host}:{}", self.slot.address.port());
-            return Err(EditError::InUse { kind: Kind::Member, by: "host name".to_owned(), user });
+            return Err(EditError::InUse { kind: Kind::Member, by: "host name".to_owned(), user, fix: None });
         }
         if let Some(group) = record.guest.and_then(|guest| guest.group) {
             return Err(EditError::InUse {
                 kind: Kind::Member,
                 by: "group".to_owned(),
                 user: format!("{group}; drain it, or remove the group"),
+                fix: None,
             });
         }
         transaction.usage.release(Kind::Member, 1);

@@ -5,6 +5,7 @@
 use std::net::IpAddr;
 
 use fiberlb_http::Request;
+use photon_runtime::advice::FixKind;
 use uuid::Uuid;
 
 use super::{
@@ -92,7 +93,8 @@ pub(super) fn route(site: &Site<'_>, listener: &Listener, url: &Url, client: IpA
         let name = site.listener_name();
         let allowed = with_client(&site.record.handling.allowed_cidrs, client);
         let step = Layer::AccessRule.broken(format!("the allowlist of listener {name} refuses {client}"));
-        return Err(step.with_fix(site.project, "lb listener update", &[&name, "--allow", &allowed]));
+        let fix = FixKind::SetAllowlist.fix().with("listener", name).with("cidrs", allowed);
+        return Err(step.with_fix(site.project, fix));
     }
     if site.record.protocol == ListenerProtocol::Prometheus {
         return Ok(Route::Metrics);
@@ -176,7 +178,8 @@ fn rejecting_policy(site: &Site<'_>, request: &Request<'_>) -> Option<Step> {
     let policy = policies.filter(|policy| policy.action == ActionRecord::Reject).find(matches)?;
     let name = name_or_id(&policy.name, policy.id);
     let step = Layer::AccessRule.broken(format!("policy {name} rejects the request"));
-    Some(step.with_fix(site.project, "lb policy update", &[&site.listener_name(), &name, "--state", "off"]))
+    let fix = FixKind::DisablePolicy.fix().with("listener", site.listener_name()).with("policy", name);
+    Some(step.with_fix(site.project, fix))
 }
 
 fn refusing_rule(
@@ -200,14 +203,14 @@ fn refusing_rule(
     let listener = site.listener_name();
     let unrelated = rule.denied_cidrs.iter().filter(|cidr| !cidr.contains(client));
     let denied: Vec<String> = unrelated.map(ToString::to_string).collect();
-    let (option, cidrs) = if denied.len() == rule.denied_cidrs.len() {
-        ("--allow", with_client(&rule.allowed_cidrs, client))
+    let fix = if denied.len() == rule.denied_cidrs.len() {
+        FixKind::SetRuleAllowlist.fix().with("cidrs", with_client(&rule.allowed_cidrs, client))
     } else if denied.is_empty() && rule.allowed_cidrs.is_empty() && rule.login.is_none() {
-        return Some(step.with_fix(site.project, "lb access delete", &[&listener, &rule.name]));
+        FixKind::DeleteAccessRule.fix()
     } else {
-        ("--deny", denied.join(","))
+        FixKind::SetRuleDenylist.fix().with("cidrs", denied.join(","))
     };
-    Some(step.with_fix(site.project, "lb access update", &[&listener, &rule.name, option, &cidrs]))
+    Some(step.with_fix(site.project, fix.with("listener", listener).with("name", &rule.name)))
 }
 
 fn with_client(cidrs: &[Cidr], client: IpAddr) -> String {

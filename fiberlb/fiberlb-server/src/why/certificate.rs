@@ -1,6 +1,7 @@
 //! Checks the name and dates of the certificate that a listener has presented. Pure. Which issuers a client
 //! trusts is unknown here.
 
+use photon_runtime::advice::FixKind;
 use rustls::{
     client::verify_server_name,
     pki_types::{CertificateDer, ServerName},
@@ -41,8 +42,11 @@ pub(super) fn check(site: &Site<'_>, url: &Url, leaf: &CertificateDer<'_>, now_u
     }
     // An additional certificate leaves the listener's other names alone, but cannot override one for this name.
     if !is_covered && let Some(other) = find_valid(site.plan, site.project, url, now_unix_ms) {
-        let args = [&site.listener_name(), "--sni-certificate", &other];
-        return step.with_fix(site.project, "lb listener update", &args);
+        let fix = FixKind::AddSniCertificate
+            .fix()
+            .with("listener", site.listener_name())
+            .with("certificate", other);
+        return step.with_fix(site.project, fix);
     }
     match &record.acme {
         Some(acme) if acme.hosts.iter().any(|host| covers(host, &url.host)) => {
@@ -54,12 +58,12 @@ pub(super) fn check(site: &Site<'_>, url: &Url, leaf: &CertificateDer<'_>, now_u
         }
         Some(acme) => {
             let hosts = format!("{},{}", acme.hosts.join(","), url.host);
-            step.with_fix(site.project, "lb certificate update", &[&name, "--acme", &hosts])
+            step.with_fix(
+                site.project,
+                FixKind::SetAcmeHosts.fix().with("certificate", &name).with("hosts", hosts),
+            )
         }
-        None => {
-            let args = [&name, "--certificate", "FILE", "--key", "KEY_FILE"];
-            step.with_fix(site.project, "lb certificate update", &args)
-        }
+        None => step.with_fix(site.project, FixKind::ReplaceCertificate.fix().with("certificate", &name)),
     }
 }
 

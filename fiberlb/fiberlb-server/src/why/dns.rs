@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use flashdns_proto::v1::FindAddressesResponse;
+use photon_runtime::advice::FixKind;
 
 use super::{
     Url, address,
@@ -95,15 +96,17 @@ pub(super) fn with_record_fix(
     let is_free = resolution.addresses.is_empty() || answer.is_wildcard;
     // A managed record follows the nodes, but it would have the private address of a load balancer in a subnet.
     if is_free && site.balancer.dns_name.is_empty() && site.balancer.vip.is_none() {
-        return step.with_fix(site.project, "lb update", &[&site.balancer_name(), "--dns-name", name]);
+        let fix = FixKind::PublishName.fix().with("balancer", site.balancer_name()).with("name", name);
+        return step.with_fix(site.project, fix);
     }
     let published = address::published(site, nodes);
     let Some(first) = published.first() else { return step };
     let is_same_family = |address: &IpAddr| address.is_ipv4() == first.is_ipv4();
     let data: Vec<String> =
         published.iter().copied().filter(is_same_family).map(|ip| ip.to_string()).collect();
-    let mut args = vec![zone, &answer.name, if first.is_ipv4() { "A" } else { "AAAA" }];
-    args.extend(data.iter().map(String::as_str));
+    let record_type = if first.is_ipv4() { "A" } else { "AAAA" };
     let exists = !is_free && resolution.addresses.iter().any(is_same_family);
-    step.with_fix(&answer.project_id, if exists { "dns record update" } else { "dns record create" }, &args)
+    let kind = if exists { FixKind::UpdateRecord } else { FixKind::CreateRecord };
+    let fix = kind.fix().with("zone", zone).with("name", &answer.name).with("type", record_type);
+    step.with_fix(&answer.project_id, fix.with("data", data.join(" ")))
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use photon_runtime::advice::FixKind;
 use uuid::Uuid;
 
 use super::{
@@ -74,8 +75,8 @@ pub(super) fn missing(plan: &Plan, scope: Scope<'_>, url: &Url) -> Step {
         if url.ip().is_some() || url.port() != HTTPS_PORT {
             return step;
         }
-        let args = [&url.host, "--member", "ADDRESS:PORT"];
-        return step.with_fix(scope.project.unwrap_or_default(), "lb site add", &args);
+        let fix = FixKind::AddSite.fix().with("host", &url.host);
+        return step.with_fix(scope.project.unwrap_or_default(), fix);
     };
     let project = source.project_of(*id);
     let name = name_or_id(&balancer.name, id);
@@ -92,19 +93,20 @@ pub(super) fn missing(plan: &Plan, scope: Scope<'_>, url: &Url) -> Step {
     let port = format!("{}/{}", url.port(), scheme.name());
     let pool = only_pool(plan, *id);
     let certificate = certificate::find_valid(plan, project, url, photon_records::unix_ms());
-    let mut args = vec![&name, &port, "--pool", &pool];
-    if scheme == Scheme::Https {
-        args.extend(["--certificate", certificate.as_deref().unwrap_or("CERTIFICATE")]);
-    }
-    step.with_fix(project, "lb listener create", &args)
+    let fix = if scheme == Scheme::Https {
+        FixKind::CreateHttpsListener.fix().with_optional("certificate", certificate)
+    } else {
+        FixKind::CreateListener.fix()
+    };
+    step.with_fix(project, fix.with("balancer", name).with("port", port).with_optional("pool", pool))
 }
 
-/// The name of a load balancer's only pool, or else a placeholder.
-pub(super) fn only_pool(plan: &Plan, balancer: Uuid) -> String {
+/// The name of a load balancer's pool, if it has exactly one.
+pub(super) fn only_pool(plan: &Plan, balancer: Uuid) -> Option<String> {
     let records = plan.source.pools.iter().filter_map(|(id, pool)| Some((id, pool.record.as_ref()?)));
     match records.filter(|(_, record)| record.balancer == balancer).collect::<Vec<_>>()[..] {
-        [(id, record)] => name_or_id(&record.name, id),
-        _ => "POOL".to_owned(),
+        [(id, record)] => Some(name_or_id(&record.name, id)),
+        _ => None,
     }
 }
 
@@ -113,12 +115,12 @@ pub(super) fn running<'a>(site: &Site<'a>, url: &Url) -> Result<&'a Listener, St
     if !site.balancer.is_enabled {
         let name = site.balancer_name();
         let step = Layer::Listener.broken(format!("load balancer {name} is disabled"));
-        return Err(step.with_fix(site.project, "lb update", &[&name, "--state", "on"]));
+        return Err(step.with_fix(site.project, FixKind::EnableBalancer.fix().with("balancer", name)));
     }
     let name = site.listener_name();
     let Some(listener) = site.listener_in(site.plan, url) else {
         let step = Layer::Listener.broken(format!("listener {name} is disabled"));
-        return Err(step.with_fix(site.project, "lb listener update", &[&name, "--state", "on"]));
+        return Err(step.with_fix(site.project, FixKind::EnableListener.fix().with("listener", &name)));
     };
     if !listener.is_tcp && url.scheme != Some(site.scheme()) {
         let other = Url { scheme: Some(site.scheme()), port: Some(url.port()), ..url.clone() };

@@ -5,6 +5,7 @@
 
 use std::net::SocketAddr;
 
+use photon_runtime::advice::{Fix, FixKind};
 use plasmavmc_proto::v1::{Instance, Power, State};
 use prismnet_proto::v1::{self as prismnet, WhyResponse};
 use uuid::Uuid;
@@ -56,15 +57,16 @@ pub(super) fn check_pools(site: &Site<'_>, tree: &Tree, ids: &[Uuid]) -> Step {
         let listener = site.listener_name();
         let pool = only_pool(site.plan, site.record.balancer);
         let step = Layer::Pool.broken(format!("listener {listener} has no pool for this request"));
-        return step.with_fix(site.project, "lb listener update", &[&listener, "--pool", &pool]);
+        let fix = FixKind::SetPool.fix().with("listener", listener).with_optional("pool", pool);
+        return step.with_fix(site.project, fix);
     };
     if pools.iter().all(|branch| !branch.pool.record.is_enabled) {
         let step = Layer::Pool.broken(format!("pool {name} is disabled"));
-        return step.with_fix(site.project, "lb pool update", &[name, "--state", "on"]);
+        return step.with_fix(site.project, FixKind::EnablePool.fix().with("pool", name));
     }
     if pools.iter().all(|branch| branch.members.is_empty()) {
         let step = Layer::Pool.broken(format!("pool {name} has no members"));
-        return step.with_fix(site.project, "lb member add", &[name, "ADDRESS:PORT"]);
+        return step.with_fix(site.project, FixKind::AddMember.fix().with("pool", name));
     }
     Layer::Pool.ok(format!("the request goes to {}", list(&names)))
 }
@@ -135,10 +137,16 @@ fn check_members(site: &Site<'_>, backends: &[Backend<'_>]) -> Step {
     let mut step = Layer::Member.broken(format!("{summary}; {address}: {failure}"));
     let pool = site.pool_name(&backend.pool.record.name, backend.pool.id);
     if !backend.record.is_enabled {
-        return step.with_fix(site.project, "lb member update", &[&pool, &address, "--state", "on"]);
+        return step.with_fix(
+            site.project,
+            FixKind::EnableMember.fix().with("pool", &pool).with("member", &address),
+        );
     }
     if backend.record.weight == 0 {
-        return step.with_fix(site.project, "lb member update", &[&pool, &address, "--weight", "1"]);
+        return step.with_fix(
+            site.project,
+            FixKind::StopDraining.fix().with("pool", &pool).with("member", &address),
+        );
     }
     if backend.cause() == Some(Layer::Member) {
         step.message += "; check the server at that address, and the pool's health check";
@@ -169,8 +177,9 @@ pub(super) fn network_step(project: &str, address: SocketAddr, answer: &WhyRespo
         }
         _ if answer.remedy.is_empty() => Layer::SecurityGroup.broken(&answer.message),
         _ => {
-            let args: Vec<&str> = answer.remedy.iter().map(String::as_str).collect();
-            Layer::SecurityGroup.broken(&answer.message).with_fix(project, "net", &args)
+            let args = [&["net".to_owned()], &answer.remedy[..]].concat();
+            let action = answer.fix.clone().map(|fix| Fix::from_parts(fix.kind, fix.arguments));
+            Layer::SecurityGroup.broken(&answer.message).with_command(project, args, action)
         }
     }
 }
@@ -185,8 +194,12 @@ pub(super) fn instance_step(instance: &Instance) -> Step {
     };
     let step = Layer::Instance.broken(message);
     match (instance.state(), instance.power()) {
-        (State::Paused, Power::Paused) => step.with_fix(&instance.project_id, "vm resume", &[&name]),
-        (State::Off | State::Failed, _) => step.with_fix(&instance.project_id, "vm start", &[&name]),
+        (State::Paused, Power::Paused) => {
+            step.with_fix(&instance.project_id, FixKind::ResumeInstance.fix().with("instance", &name))
+        }
+        (State::Off | State::Failed, _) => {
+            step.with_fix(&instance.project_id, FixKind::StartInstance.fix().with("instance", &name))
+        }
         _ => step,
     }
 }

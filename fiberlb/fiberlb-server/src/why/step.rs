@@ -3,8 +3,9 @@
 use std::fmt::Display;
 
 pub(super) use fiberlb_proto::v1::request_step::Outcome;
-use fiberlb_proto::v1::{CheckRequestResponse, RequestStep, request_step};
+use fiberlb_proto::v1::{self, CheckRequestResponse, RequestStep, request_step};
 use photon_projects::DEFAULT_PROJECT;
+use photon_runtime::advice::Fix;
 
 use super::Url;
 
@@ -32,13 +33,22 @@ pub(super) struct Step {
     pub(super) message: String,
     /// The arguments of a `photon` command.
     pub(super) fix: Vec<String>,
+    /// The same as a kind and its arguments. An earlier release of PrismNET sends only the command.
+    pub(super) action: Option<Box<Fix>>,
     /// The ID of the project in which the fix acts, or empty.
     project: String,
 }
 
 impl Layer {
     pub(super) fn step(self, outcome: Outcome, message: impl Into<String>) -> Step {
-        Step { layer: self, outcome, message: message.into(), fix: Vec::new(), project: String::new() }
+        Step {
+            layer: self,
+            outcome,
+            message: message.into(),
+            fix: Vec::new(),
+            action: None,
+            project: String::new(),
+        }
     }
 
     pub(super) fn ok(self, message: impl Into<String>) -> Step {
@@ -70,11 +80,12 @@ impl Layer {
 }
 
 impl Step {
-    /// Sets the fix. The console recognizes these commands in `web/pages/fixes/balancers.js`.
-    pub(super) fn with_fix(mut self, project: &str, command: &str, args: &[&str]) -> Self {
-        self.fix = command.split(' ').chain(args.iter().copied()).map(str::to_owned).collect();
-        self.project = project.to_owned();
-        self
+    pub(super) fn with_fix(self, project: &str, fix: Fix) -> Self {
+        self.with_command(project, fix.args(), Some(fix))
+    }
+
+    pub(super) fn with_command(self, project: &str, args: Vec<String>, action: Option<Fix>) -> Self {
+        Self { fix: args, action: action.map(Box::new), project: project.to_owned(), ..self }
     }
 }
 
@@ -123,6 +134,7 @@ impl Trace {
                 outcome: step.outcome.into(),
                 message: step.message.clone(),
                 fix,
+                action: step.action.clone().map(|fix| v1::Fix { kind: fix.kind, arguments: fix.arguments }),
             }
         };
         let cause = self.cause().map(to_proto);

@@ -6,6 +6,7 @@
 use flashdns_proto::v1;
 use futures::{StreamExt as _, TryStreamExt as _};
 use metadata_store::{MetadataStore as _, Version};
+use photon_runtime::advice::invalid_field;
 use tonic::Status;
 
 use super::{Api, page_size, status, wire, zone_name};
@@ -56,8 +57,7 @@ fn start_sequence(token: &str, newest: u64) -> Result<u64, Status> {
     if token.is_empty() {
         return Ok(newest);
     }
-    let invalid_token =
-        || Status::invalid_argument("page_token: invalid for this list; start again without it");
+    let invalid_token = || invalid_field("page_token", "invalid for this list; start again without it");
     let sequence: u64 = token.parse().map_err(|_malformed| invalid_token())?;
     if (1..=newest).contains(&sequence) { Ok(sequence) } else { Err(invalid_token()) }
 }

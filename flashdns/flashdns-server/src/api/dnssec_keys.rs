@@ -3,6 +3,7 @@
 use flashdns_core::{Name, RrSet, dnssec::key_tag, rtype};
 use flashdns_proto::v1::{self, dnssec_keys_server::DnssecKeys};
 use metadata_store::Version;
+use photon_runtime::advice::invalid_field;
 use tonic::{Request, Response, Status};
 
 use super::{Api, Reply, dnssec, status, zone_name};
@@ -38,7 +39,7 @@ fn read_files(zone: &Name, files: &[v1::DnssecKeyFile]) -> Result<KeySet, Status
         }
         named.push((name, file.text.as_str()));
     }
-    key_files::read(zone, &named).map_err(|error| Status::invalid_argument(format!("files: {error}")))
+    key_files::read(zone, &named).map_err(|error| invalid_field("files", error))
 }
 
 /// Refuses to replace other keys. Returns whether the zone has these already.

@@ -81,7 +81,7 @@ impl Api {
             }
             rest = parent;
         }
-        Err(Status::not_found(format!("no zone holds {name}; create one with: photon dns zone create")))
+        Err(status::needs_zone(Code::NotFound, &format!("no zone holds {name}")))
     }
 
     async fn put_owned(
@@ -111,9 +111,8 @@ impl Api {
         let Location { name, record: zone, .. } = &location;
         if !project.is_empty() {
             if self.editor.owner(zone).await?.is_none_or(|owner| owner.project != project) {
-                return Err(Status::permission_denied(format!(
-                    "{name} is not in a zone of the project; create one with: photon dns zone create"
-                )));
+                let cause = format!("{name} is not in a zone of the project");
+                return Err(status::needs_zone(Code::PermissionDenied, &cause));
             }
             let set =
                 RecordSetRecord { name: name.to_string(), rtype: "A".to_owned(), ttl_s: 0, data: Vec::new() };
@@ -160,7 +159,7 @@ impl Api {
         let default_kind = if service == "fiberlb" { "load balancer" } else { "floating IP" };
         let kind = if entry.resource_kind.is_empty() { default_kind } else { &entry.resource_kind };
         for text in [kind, &entry.resource] {
-            validate_text("resource", text).map_err(|error| Status::invalid_argument(error.to_string()))?;
+            validate_text("resource", text).map_err(|error| error.to_status())?;
         }
         let holder = Holder::new(service, kind, "", &entry.resource);
         let mut owner = self.new_owner(location, holder, Purpose::Addresses);
@@ -261,6 +260,16 @@ impl OwnedNames for Api {
     ) -> Result<Response<v1::SetAcmeChallengeResponse>, Status> {
         let author = author(&request, &request.get_ref().owner)?;
         acme::set_challenge(self, request.into_inner(), author).await.map(Response::new)
+    }
+
+    async fn check_acme_challenge(
+        &self,
+        request: Request<v1::CheckAcmeChallengeRequest>,
+    ) -> Result<Response<v1::CheckAcmeChallengeResponse>, Status> {
+        author(&request, &request.get_ref().owner)?;
+        let v1::CheckAcmeChallengeRequest { owner, domain } = request.get_ref();
+        acme::locate_challenge(self, owner, domain).await?;
+        Ok(Response::new(v1::CheckAcmeChallengeResponse {}))
     }
 
     async fn check_owned_name(

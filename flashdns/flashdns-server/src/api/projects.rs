@@ -3,6 +3,7 @@
 use flashdns_proto::v1::{self, project_zones_server::ProjectZones};
 use metadata_store::{StoreError, Version};
 use photon_projects::DEFAULT_PROJECT;
+use photon_runtime::advice::not_found;
 use tonic::{Request, Response, Status};
 
 use super::{Api, Reply, authorize_operator, status, zone_name};
@@ -39,10 +40,10 @@ impl Api {
             .map(|project| project.id)
             .filter(|id| member_project.is_none_or(|member_project| member_project == id));
         id.inspect(|id| photon_runtime::audit::current().set_project(id)).ok_or_else(|| {
-            Status::not_found(format!(
-                "there is no project {}; see: photon project list",
-                status::quoted(project)
-            ))
+            not_found(
+                "project",
+                format!("there is no project {}; see: photon project list", status::quoted(project)),
+            )
         })
     }
 

@@ -10,6 +10,7 @@ use flashdns_proto::v1::{
     self, record_set_change::Precondition as ApiPrecondition, record_sets_server::RecordSets,
 };
 use metadata_store::{MetadataStore as _, Record, Version};
+use photon_runtime::advice::invalid_field;
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
@@ -52,9 +53,7 @@ impl RecordSets for RecordSetsApi {
         let Stored { zone, version } = api.editor.zone(&name).await?;
         let (cursor, has_soa) = page_start(&name, &zone, &request)?;
         if api.editor.member_project().is_some() && !cursor.prefix.starts_with(&keys::rows(zone.root)) {
-            return Err(Status::invalid_argument(
-                "page_token: invalid for this list; start again without it",
-            ));
+            return Err(invalid_field("page_token", "invalid for this list; start again without it"));
         }
         let size = page_size(request.page_size, 100, PAGE_MAX);
         let mut page = v1::ListRecordSetsResponse::default();
@@ -247,8 +246,8 @@ fn parse_changes(zone: &ZoneName, requests: Vec<v1::RecordSetChange>) -> Result<
     let mut seen = BTreeSet::new();
     let mut changes = Vec::with_capacity(requests.len());
     for (index, request) in requests.into_iter().enumerate() {
-        let change = parse_change(zone, request)
-            .map_err(|error| Status::new(error.code(), format!("changes[{index}].{}", error.message())))?;
+        let change =
+            parse_change(zone, request).map_err(|error| status::in_list(&error, "changes", index))?;
         if !seen.insert((change.owner.clone(), change.set.rtype.clone())) {
             let found = format!("{} {} twice", change.set.name, change.set.rtype);
             return Err(status::invalid(&format!("changes[{index}]"), found, "each record set once"));

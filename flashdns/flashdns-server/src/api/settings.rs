@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use flashdns_proto::v1::{self, zone_settings_server::ZoneSettings};
 use metadata_store::Version;
 use photon_projects::{Grant, ownership::Ownership};
+use photon_runtime::advice::invalid_field;
 use tonic::{Request, Response, Status};
 
 use super::{Api, Reply, authorize_operator, dnssec, status, tsig_keys, zone_name};
@@ -53,7 +54,7 @@ impl Api {
             .filter(|settings| {
                 settings.tsig_keys.len() <= TSIG_KEYS_MAX && settings.secondaries.len() <= SECONDARIES_MAX
             })
-            .ok_or_else(|| Status::invalid_argument("settings: expected a zone's settings record"))?;
+            .ok_or_else(|| invalid_field("settings", "expected a zone's settings record"))?;
         let tsig_keys = settings.tsig_keys.iter().map(|key| (key.id, &key.sealed_secret));
         let dnssec_keys = settings.dnssec.iter().flat_map(|dnssec| &dnssec.keys);
         for (id, sealed) in tsig_keys.chain(dnssec_keys.map(|key| (key.id, &key.sealed_secret))) {
@@ -61,7 +62,7 @@ impl Api {
         }
         if let Some(owner) = &settings.owner {
             if self.resolve(&owner.project).await? != owner.project {
-                return Err(Status::invalid_argument("settings: the owner is not a project ID"));
+                return Err(invalid_field("settings", "the owner is not a project ID"));
             }
             self.require_feature_level(Some(&owner.project)).await?;
         }

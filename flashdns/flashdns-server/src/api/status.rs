@@ -5,19 +5,22 @@
 
 use metadata_store::StoreError;
 use photon_records::code;
-use photon_runtime::errors::chain;
+use photon_runtime::{
+    advice::{ErrorDetail, FixKind, invalid_field},
+    errors::chain,
+};
 use tonic::{Code, Status};
 
 use crate::{editor::EditError, plan::Refused, secrets::SecretError, text::TextError};
 
 /// The status for an invalid request field.
 pub(super) fn invalid(field: &str, found: impl std::fmt::Display, expected: &str) -> Status {
-    Status::invalid_argument(format!("{field}: found {found}, expected {expected}"))
+    invalid_field(field, format!("found {found}, expected {expected}"))
 }
 
 /// The status for a name, type or record that does not parse.
 pub(super) fn bad_text(field: &str, error: &TextError) -> Status {
-    Status::invalid_argument(format!("{field}: {}", chain(error)))
+    invalid_field(field, chain(error))
 }
 
 impl From<EditError> for Status {
@@ -31,7 +34,11 @@ impl From<EditError> for Status {
             EditError::Store(StoreError::Denied { .. }) => Code::PermissionDenied,
             EditError::Store(error) => code(error),
         };
-        Status::new(code, chain(&error).to_string())
+        let detail = match error {
+            EditError::NoZone { .. } => ErrorDetail::for_missing("zone"),
+            _ => ErrorDetail::default(),
+        };
+        detail.status(code, chain(&error).to_string())
     }
 }
 
@@ -46,6 +53,19 @@ fn refused_code(error: &Refused) -> Code {
         | Refused::TooLarge { .. } => Code::InvalidArgument,
         Refused::Unencodable(_) => Code::Internal,
     }
+}
+
+/// Prefixes the path of an invalid field with `list[index].`.
+pub(super) fn in_list(status: &Status, list: &str, index: usize) -> Status {
+    let prefix = format!("{list}[{index}].");
+    let path = prefix.clone() + &ErrorDetail::of(status).field;
+    ErrorDetail::for_field(path.trim_end_matches('.')).status(status.code(), prefix + status.message())
+}
+
+/// The status for a name that needs a new zone.
+pub(super) fn needs_zone(code: Code, cause: &str) -> Status {
+    let detail = ErrorDetail::default().with_fix(FixKind::CreateZone.fix());
+    detail.status(code, format!("{cause}; create one with: photon dns zone create"))
 }
 
 /// A failure of the store while reading.

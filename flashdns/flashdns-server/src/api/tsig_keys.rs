@@ -4,6 +4,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use flashdns_core::{Name, present, tsig};
 use flashdns_proto::v1;
 use photon_projects::Projects;
+use photon_runtime::advice::{invalid_field, invalid_request};
 use tonic::Status;
 
 use super::status::{bad_text, invalid, quoted};
@@ -38,8 +39,7 @@ pub(super) fn parse(key: &v1::TsigKey) -> Result<ParsedKey, Status> {
         other => other.to_ascii_lowercase(),
     };
     let secret = STANDARD.decode(key.secret.trim()).ok().filter(|secret| (16..=512).contains(&secret.len()));
-    let secret =
-        secret.ok_or_else(|| Status::invalid_argument("secret: expected 16 to 512 bytes in base64"))?;
+    let secret = secret.ok_or_else(|| invalid_field("secret", "expected 16 to 512 bytes in base64"))?;
     let key = tsig::Key::new(parse_name(&key.name)?, &algorithm, &secret).ok_or_else(|| {
         invalid("algorithm", quoted(&algorithm), "hmac-sha256, hmac-sha384, hmac-sha512 or hmac-sha1")
     })?;
@@ -54,10 +54,11 @@ pub(super) fn create(
 ) -> Result<(TsigKey, String), Status> {
     let limits = key.names.len().max(key.types.len());
     if !key.transfer && !key.update {
-        return Err(Status::invalid_argument("a key must allow transfer, update or both"));
+        return Err(invalid_request("key", "a key must allow transfer, update or both"));
     }
     if limits > 0 && !key.update {
-        return Err(Status::invalid_argument(
+        return Err(invalid_request(
+            "key.update",
             "names and types only limit updates, which this key does not allow",
         ));
     }

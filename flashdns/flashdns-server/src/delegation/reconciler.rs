@@ -11,7 +11,7 @@ use flashdns_core::{Name, RrSet, Zone, rtype};
 use futures::future::OptionFuture;
 use metadata_store::{StoreError, Version};
 use photon_projects::{DomainGrants, Projects};
-use photon_runtime::{errors::chain, feature_level::FeatureGate};
+use photon_runtime::{advice::shell_argument, errors::chain, feature_level::FeatureGate};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
@@ -19,7 +19,6 @@ use super::{
     plan::{RECORDS_MAX, ancestors},
 };
 use crate::{
-    conflicts::shell_quote,
     editor::{EditError, Permission, ZoneName},
     metadata::{keys, settings::Settings},
     primary::Primary,
@@ -350,7 +349,7 @@ impl DelegationReconciler {
             0 => String::new(),
             count => format!(" (and {count} more)"),
         };
-        let fix = format!("photon dns zone show {}", shell_quote(&child.to_string()));
+        let fix = format!("photon dns zone show {}", shell_argument(&child.to_string()));
         Some((format!("zone {child}{others}: {problem}"), fix))
     }
 }

@@ -9,7 +9,7 @@ use photon_records::{
     declarations::{current_mark, written_version},
     validation::quoted,
 };
-use photon_runtime::{Action, Origin};
+use photon_runtime::{Action, Origin, advice::invalid_field};
 use tonic::{Request, Response, Status};
 
 use super::{Api, new_key_id, store_status, visibility::Caller};
@@ -79,7 +79,7 @@ fn to_http(request: &BucketRequest) -> Result<http::Request<Bytes>, Status> {
     ensure_one_of("method", method, &["PUT", "DELETE"])?;
     // The S3 service validates the name, but these characters would address something else.
     if bucket.is_empty() || bucket.contains(['/', '?', '#', '%']) {
-        return Err(Status::invalid_argument(format!("bucket: {} is not a bucket name", quoted(bucket))));
+        return Err(invalid_field("bucket", format!("{} is not a bucket name", quoted(bucket))));
     }
     let mut uri = format!("/{bucket}");
     if !subresource.is_empty() {
@@ -99,6 +99,6 @@ fn ensure_one_of(field: &str, value: &str, accepted: &[&str]) -> Result<(), Stat
     if accepted.contains(&value) {
         return Ok(());
     }
-    let message = format!("{field}: {} is not accepted; accepted: {}", quoted(value), accepted.join(", "));
-    Err(Status::invalid_argument(message))
+    let description = format!("{} is not accepted; accepted: {}", quoted(value), accepted.join(", "));
+    Err(invalid_field(field, description))
 }

@@ -8,7 +8,13 @@ use lightningstor_proto::v1::{
 };
 use metadata_store::Record;
 use photon_projects::Projects;
-use photon_runtime::{Action, Resource, authorize, errors::chain, principal};
+use photon_runtime::{
+    Action, Resource,
+    advice::{ErrorDetail, invalid_field},
+    authorize,
+    errors::chain,
+    principal,
+};
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -34,7 +40,7 @@ pub(crate) struct BucketsApi {
 
 pub(super) async fn find(objects: &Objects, name: &str) -> Result<catalog::Bucket, Status> {
     if name.len() > 63 {
-        return Err(Status::invalid_argument("bucket: expected a name of at most 63 characters"));
+        return Err(invalid_field("bucket", "expected a name of at most 63 characters"));
     }
     let bucket = objects.catalog.fetch_bucket(name).await.map_err(|error| store_status(&error))?;
     bucket.ok_or_else(|| object_status(&ObjectError::NoBucket(name.to_owned())))
@@ -73,7 +79,7 @@ pub(super) fn object_status(error: &ObjectError) -> Status {
             Status::not_found(error.to_string())
         }
         ObjectError::Subscription(SubscriptionError::DuplicateId(_)) => {
-            Status::already_exists(error.to_string())
+            ErrorDetail::for_field("id").status(tonic::Code::AlreadyExists, error.to_string())
         }
         ObjectError::Subscription(_) => Status::invalid_argument(error.to_string()),
         ObjectError::QuotaExceeded(..) | ObjectError::EventQueueFull => {
@@ -93,7 +99,7 @@ impl TryFrom<v1::Quota> for Quota {
     fn try_from(quota: v1::Quota) -> Result<Self, Status> {
         let v1::Quota { bytes, objects } = quota;
         if bytes.is_none() && objects.is_none() {
-            return Err(Status::invalid_argument("quota: expected bytes, objects or both"));
+            return Err(invalid_field("quota", "expected bytes, objects or both"));
         }
         Ok(Self { bytes, objects })
     }
@@ -153,7 +159,7 @@ impl Buckets for BucketsApi {
             "off" => (false, true),
             "private" => (true, true),
             "public" => (true, false),
-            _ => return Err(Status::invalid_argument("acls: expected off, private or public")),
+            _ => return Err(invalid_field("acls", "expected off, private or public")),
         };
         let bucket = find_editable(&self.objects, &caller, &name).await?;
         let change = |record: &mut BucketRecord| {

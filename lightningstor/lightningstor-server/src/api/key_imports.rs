@@ -8,7 +8,7 @@ use lightningstor_proto::v1::{
     CreateAccessKeyRequest, ImportAccessKeyRequest, ImportAccessKeyResponse, key_imports_server::KeyImports,
 };
 use metadata_store::{Compare, MetadataStore as _, Version, Write};
-use photon_runtime::Action;
+use photon_runtime::{Action, advice::invalid_field};
 use tonic::{Request, Response, Status};
 
 use super::{Api, commit_status, is_generated_key_id, key_creation, key_scope, store_status};
@@ -25,20 +25,26 @@ use crate::{
 const ID_BYTES: std::ops::RangeInclusive<usize> = 3..=128;
 const SECRET_BYTES: std::ops::RangeInclusive<usize> = 8..=128;
 
-fn validate(request: &ImportAccessKeyRequest, is_operator: bool) -> Result<(), &'static str> {
+fn validate(request: &ImportAccessKeyRequest, is_operator: bool) -> Result<(), Status> {
     let ImportAccessKeyRequest { id, secret_key, is_read_only, is_append_only, .. } = request;
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-@+".contains(&byte);
     if !ID_BYTES.contains(&id.len()) || !id.bytes().all(is_allowed) {
-        return Err("id: expected 3 to 128 letters, digits and ._-@+");
+        return Err(invalid_field("id", "expected 3 to 128 letters, digits and ._-@+"));
     }
     if is_generated_key_id(id) && !is_operator {
-        return Err("id: only an operator may import an ID in the format of this service's own keys");
+        return Err(invalid_field(
+            "id",
+            "only an operator may import an ID in the format of this service's own keys",
+        ));
     }
     if !SECRET_BYTES.contains(&secret_key.len()) || secret_key.contains(char::is_control) {
-        return Err("secret_key: expected 8 to 128 bytes, without line breaks or other control characters");
+        return Err(invalid_field(
+            "secret_key",
+            "expected 8 to 128 bytes, without line breaks or other control characters",
+        ));
     }
     if *is_read_only && *is_append_only {
-        return Err("is_append_only: cannot be combined with is_read_only");
+        return Err(invalid_field("is_append_only", "cannot be combined with is_read_only"));
     }
     Ok(())
 }
@@ -95,7 +101,7 @@ impl KeyImports for Api {
         let creator = self.admit_creator(&request, Action::Write)?;
         let caller = &creator.caller;
         let request = request.into_inner();
-        validate(&request, caller.is_operator()).map_err(Status::invalid_argument)?;
+        validate(&request, caller.is_operator())?;
         // The key is always scoped, so that a weak secret from elsewhere gives no access to EC2.
         let scope = key_scope(&request.bucket, &request.prefix, request.lifetime_s)?;
         let scope = KeyScope { is_append_only: request.is_append_only, ..scope };

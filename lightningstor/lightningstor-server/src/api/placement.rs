@@ -15,7 +15,11 @@ use lightningstor_proto::v1::{
     CheckNodeLossRequest, CheckNodeLossResponse, GetStorageStatusRequest, SetMaintenanceRequest,
     SetMaintenanceResponse, SetSchemeRequest, SetSchemeResponse, StorageStatus, placement_server::Placement,
 };
-use photon_runtime::{Action, feature_level::FeatureGate};
+use photon_runtime::{
+    Action,
+    advice::{invalid_field, invalid_request},
+    feature_level::FeatureGate,
+};
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Request, Response, Status};
 
@@ -207,7 +211,7 @@ impl Placement for PlacementApi {
         authorize_operator(&request, Action::Admin)?;
         let SetSchemeRequest { scheme, reduces_redundancy } = request.into_inner();
         let code = ErasureCode::from_name(&scheme).ok_or_else(|| {
-            Status::invalid_argument(format!("scheme: {scheme:?} is not one of 4+2, 2+1 and copies"))
+            invalid_field("scheme", format!("{scheme:?} is not one of 4+2, 2+1 and copies"))
         })?;
         self.gate.require("a cloud-wide scheme").await?;
         let cluster = self.blocks.disks().cluster();
@@ -273,7 +277,8 @@ impl Placement for PlacementApi {
         authorize_operator(&request, Action::Admin)?;
         let request = request.into_inner();
         if request.address.is_empty() {
-            return Err(Status::invalid_argument(
+            return Err(invalid_request(
+                "address",
                 "address is required; `photon storage disk list` shows all",
             ));
         }

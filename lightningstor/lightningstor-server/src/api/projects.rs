@@ -6,7 +6,7 @@ use lightningstor_proto::v1::{
 };
 use metadata_store::MetadataStore as _;
 use photon_projects::{Project, SYSTEM_PROJECT};
-use photon_runtime::Action;
+use photon_runtime::{Action, advice::invalid_field};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
@@ -87,9 +87,9 @@ impl Projects for Api {
         let CloseProjectRequest { id, is_trial } = request.into_inner();
         // The project is not looked up, because this process may not have seen it yet.
         if !is_project_id(&id) || id == SYSTEM_PROJECT {
-            let message =
-                format!("id: {id:?} is not accepted; accepted: the id of a project other than default");
-            return Err(Status::invalid_argument(message));
+            let description =
+                format!("{id:?} is not accepted; accepted: the id of a project other than default");
+            return Err(invalid_field("id", description));
         }
         let quota_usage = &self.objects.quota_usage;
         let result = match is_trial {

@@ -5,7 +5,7 @@ use lightningstor_proto::v1::{
     CreateAccessKeyRequest, CreateAccessKeyResponse, CreateAppendOnlyKeyRequest, RollBackBucketRequest,
     RollBackBucketResponse, protection_server::Protection,
 };
-use photon_runtime::Action;
+use photon_runtime::{Action, advice::invalid_field};
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -35,17 +35,20 @@ fn parse_token(token: &str) -> Option<RollbackPosition> {
     (key.len() <= PREFIX_BYTES_MAX).then_some((key, version))
 }
 
-fn parse_rollback(request: RollBackBucketRequest) -> Result<Rollback, &'static str> {
+fn parse_rollback(request: RollBackBucketRequest) -> Result<Rollback, Status> {
     let RollBackBucketRequest { unix_ms, prefix, keeps_newer, dry_run, page_token, .. } = request;
     if unix_ms == 0 || unix_ms > clock::latest_unix_ms() + CLOCK_SKEW_MS {
-        return Err("unix_ms: expected a time in the past");
+        return Err(invalid_field("unix_ms", "expected a time in the past"));
     }
     if prefix.len() > PREFIX_BYTES_MAX {
-        return Err("prefix: expected at most 1024 bytes");
+        return Err(invalid_field("prefix", "expected at most 1024 bytes"));
     }
     let start_after = match page_token.as_str() {
         "" => None,
-        token => Some(parse_token(token).ok_or("page_token: expected the token of the previous response")?),
+        token => Some(
+            parse_token(token)
+                .ok_or_else(|| invalid_field("page_token", "expected the token of the previous response"))?,
+        ),
     };
     Ok(Rollback { prefix, unix_ms, keeps_newer, is_dry_run: dry_run, start_after })
 }
@@ -72,7 +75,7 @@ impl Protection for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let name = request.get_ref().bucket.clone();
         require_field("bucket", &name)?;
-        let rollback = parse_rollback(request.into_inner()).map_err(Status::invalid_argument)?;
+        let rollback = parse_rollback(request.into_inner())?;
         let bucket = find_editable(&self.objects, &caller, &name).await?;
         let page = Box::pin(self.objects.roll_back(bucket, &rollback)).await;
         let page = page.map_err(|error| object_status(&error))?;

@@ -10,7 +10,11 @@ use lightningstor_proto::v1::{
 };
 use metadata_store::{Compare, MetadataStore as _, Version, Write};
 use photon_projects::{Projects, SYSTEM_PROJECT};
-use photon_runtime::{Action, errors::chain};
+use photon_runtime::{
+    Action,
+    advice::{invalid_field, invalid_request},
+    errors::chain,
+};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
@@ -55,7 +59,7 @@ impl RecoveryApi {
     }
 
     async fn load_reservation(&self, ticket: DataReservation, head: &Head) -> Result<Reservation, Status> {
-        let invalid = || Status::invalid_argument("reservation: expected the value of the previous response");
+        let invalid = || invalid_field("reservation", "expected the value of the previous response");
         keys::due_unix_s(&ticket.key).ok_or_else(invalid)?;
         let code = StoredCode::try_from(ticket.code).map_err(|_unknown| invalid())?;
         let record = self.objects.store.get(&ticket.key, Version::ABSENT).await;
@@ -93,8 +97,9 @@ fn parse_block(block: &DataBlock) -> Result<Block, Status> {
     let bytes = block.bytes as usize;
     let is_in_range = block.number < MANIFEST_BLOCK_NUMBER && (1..=BLOCK_BYTES_MAX).contains(&bytes);
     let (data, code) = data.zip(code).filter(|_| is_in_range).ok_or_else(|| {
-        Status::invalid_argument(
-            "block: expected a 16-byte ID, a number below 16,777,215, a code of 0 to 2, and 1 byte to 4 MiB",
+        invalid_field(
+            "block",
+            "expected a 16-byte ID, a number below 16,777,215, a code of 0 to 2, and 1 byte to 4 MiB",
         )
     })?;
     Ok(Block { data, number: block.number, code: code.into(), bytes })
@@ -102,11 +107,11 @@ fn parse_block(block: &DataBlock) -> Result<Block, Status> {
 
 fn parse_head(version: &SavedVersion) -> Result<Head, Status> {
     if version.key.is_empty() || !s3s::path::check_key(&version.key) {
-        return Err(Status::invalid_argument("key: expected 1 to 1024 bytes"));
+        return Err(invalid_field("key", "expected 1 to 1024 bytes"));
     }
     let head = Head::decode(&version.head).ok();
     head.filter(|head| head.details.stored.len() <= PART_NUMBER_MAX.into())
-        .ok_or_else(|| Status::invalid_argument("head: expected the record of an object version"))
+        .ok_or_else(|| invalid_field("head", "expected the record of an object version"))
 }
 
 /// Returns the record of a new bucket with the saved settings. Its replication is not restored, because the
@@ -114,10 +119,10 @@ fn parse_head(version: &SavedVersion) -> Result<Head, Status> {
 fn new_bucket_record(request: &RestoreBucketRequest) -> Result<BucketRecord, Status> {
     let RestoreBucketRequest { bucket, saved_name, .. } = request;
     let mut record: BucketRecord = metadata_store::decode("record", &request.record)
-        .map_err(|error| Status::invalid_argument(chain(&error).to_string()))?;
+        .map_err(|error| invalid_request("record", chain(&error).to_string()))?;
     // The system bucket may have a name that S3 does not accept.
     if record.project != SYSTEM_PROJECT && !s3s::path::check_bucket_name(bucket) {
-        return Err(Status::invalid_argument(format!("{bucket:?} is not a valid bucket name")));
+        return Err(invalid_request("bucket", format!("{bucket:?} is not a valid bucket name")));
     }
     if let Some(policy) = &mut record.policy {
         for end in ['"', '/', '\\', '*'] {
@@ -171,7 +176,7 @@ impl Recovery for RecoveryApi {
         let FindLostDataRequest { blocks, verifies } = self.admit(request)?;
         let limit = if verifies { VERIFIED_BLOCKS_MAX } else { PROBED_BLOCKS_MAX };
         if blocks.len() > limit {
-            return Err(Status::invalid_argument(format!("blocks: expected at most {limit}")));
+            return Err(invalid_field("blocks", format!("expected at most {limit}")));
         }
         let blocks = blocks.iter().map(parse_block).collect::<Result<Vec<_>, _>>()?;
         Ok(Response::new(FindLostDataResponse { is_lost: self.doctor.find_lost(&blocks, verifies).await }))
@@ -181,8 +186,8 @@ impl Recovery for RecoveryApi {
         let WriteDataRequest { block, data } = self.admit(request)?;
         let block = parse_block(&block.unwrap_or_default())?;
         if data.len() != block.bytes {
-            let message = format!("data: {} bytes, expected {}", data.len(), block.bytes);
-            return Err(Status::invalid_argument(message));
+            let description = format!("{} bytes, expected {}", data.len(), block.bytes);
+            return Err(invalid_field("data", description));
         }
         // An earlier attempt may have missed its quorum, so equal content is written again.
         let is_equal = |stored: &[u8]| {
@@ -214,7 +219,7 @@ impl Recovery for RecoveryApi {
         let mut quota = None;
         if !request.quota_record.is_empty() {
             metadata_store::decode::<Quota>("quota_record", &request.quota_record)
-                .map_err(|error| Status::invalid_argument(chain(&error).to_string()))?;
+                .map_err(|error| invalid_request("quota_record", chain(&error).to_string()))?;
             quota = Some(Write::Put { key: keys::quota(record.id), value: request.quota_record });
         }
         let mut is_new = true;

@@ -9,7 +9,11 @@ use lightningstor_proto::v1::{
     replications_server::Replications,
 };
 use metadata_store::StoreError;
-use photon_runtime::{Action, errors::chain};
+use photon_runtime::{
+    Action,
+    advice::{invalid_field, invalid_request},
+    errors::chain,
+};
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -92,12 +96,12 @@ impl BucketsApi {
         let bucket = find(objects, &request.bucket).await?;
         let target = self.target(request.target.unwrap_or_default(), &request.secret_key)?;
         let client = replication::target::connect(&target, objects.catalog.sealing())
-            .map_err(|error| Status::invalid_argument(chain(&error).to_string()))?;
+            .map_err(|error| invalid_request("target", chain(&error).to_string()))?;
         // This cloud has many addresses, but an access key identifies it.
         if target.bucket == bucket.name
             && !matches!(objects.catalog.access_key(&target.access_key).await, Ok(None))
         {
-            return Err(Status::invalid_argument("a bucket cannot be replicated to itself"));
+            return Err(invalid_request("target", "a bucket cannot be replicated to itself"));
         }
         let replications = replication::list(&objects.store).await.map_err(|error| store_status(&error))?;
         if bucket.record.replication.is_none() && replications.len() >= REPLICATIONS_MAX {
@@ -128,9 +132,7 @@ impl BucketsApi {
             ("secret_key", secret_key.len(), 1, 1_024),
         ] {
             if !(min..=max).contains(&bytes) {
-                return Err(Status::invalid_argument(format!(
-                    "{field}: {bytes} bytes, expected {min} to {max}"
-                )));
+                return Err(invalid_field(field, format!("{bytes} bytes, expected {min} to {max}")));
             }
         }
         let sealed = self.objects.catalog.sealing().seal(SEALING_PURPOSE, secret_key);

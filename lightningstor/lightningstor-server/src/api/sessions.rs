@@ -2,7 +2,7 @@
 
 use lightningstor_proto::v1::{CreateSessionRequest, Session, sessions_server::Sessions};
 use photon_projects::SYSTEM_PROJECT;
-use photon_runtime::{Action, token::credential_sha256};
+use photon_runtime::{Action, advice::invalid_field, token::credential_sha256};
 use tonic::{Request, Response, Status};
 
 use super::{Api, key_action, new_key_id, new_secret, visibility::Caller};
@@ -32,8 +32,8 @@ impl Sessions for Api {
         let gate = if is_tied_to_token { &self.credentials_gate } else { &self.objects.budgets.gate };
         let CreateSessionRequest { project, is_read_only, lifetime_s } = request.into_inner();
         if lifetime_s > LIFETIME_S_MAX {
-            let message = format!("lifetime_s: {lifetime_s}, expected at most {LIFETIME_S_MAX}");
-            return Err(Status::invalid_argument(message));
+            let description = format!("{lifetime_s}, expected at most {LIFETIME_S_MAX}");
+            return Err(invalid_field("lifetime_s", description));
         }
         // Administrators may inspect the system's buckets, but not change them.
         let owner =

@@ -3,7 +3,9 @@
 use lightningstor_proto::v1::{GetSigningKeyRequest, GetSigningKeyResponse};
 use lightningstor_sigv4::Scope;
 use photon_projects::{SYSTEM_PROJECT, ownership::OwnerState};
-use photon_runtime::{Action, Resource, TokensUnread, authorize, errors::chain, principal};
+use photon_runtime::{
+    Action, Resource, TokensUnread, advice::invalid_field, authorize, errors::chain, principal,
+};
 use time::{Duration, OffsetDateTime};
 use tonic::{Request, Response, Status};
 
@@ -23,10 +25,10 @@ impl Api {
         authorize(principal(&request)?, Action::Read, &Resource::Signatures)?;
         let GetSigningKeyRequest { id, date, region, service } = request.into_inner();
         if service != SERVICE {
-            return Err(invalid_field("service", &service, SERVICE));
+            return Err(invalid_value("service", &service, SERVICE));
         }
         if !is_valid_signing_date(&date, OffsetDateTime::now_utc()) {
-            return Err(invalid_field("date", &date, "a day of this week, such as 20130524"));
+            return Err(invalid_value("date", &date, "a day of this week, such as 20130524"));
         }
         let key = self.objects.catalog.access_key(&id).await.map_err(|error| key_status(&error))?;
         // Scoped keys and system keys have no rights in EC2.
@@ -46,8 +48,8 @@ impl Api {
     }
 }
 
-fn invalid_field(field: &str, value: &str, accepted: &str) -> Status {
-    Status::invalid_argument(format!("{field}: {value:?} is not accepted; accepted: {accepted}"))
+fn invalid_value(field: &str, value: &str, accepted: &str) -> Status {
+    invalid_field(field, format!("{value:?} is not accepted; accepted: {accepted}"))
 }
 
 fn key_status(error: &KeyError) -> Status {

@@ -7,7 +7,7 @@ use lightningstor_proto::v1::{
     SystemStorageState, system_storage_server::SystemStorage,
 };
 use photon_projects::SYSTEM_PROJECT;
-use photon_runtime::{Action, Resource, Tasks, errors::chain};
+use photon_runtime::{Action, Resource, Tasks, advice::invalid_field, errors::chain};
 use tokio::{
     sync::{Mutex, oneshot},
     time::timeout,
@@ -60,7 +60,7 @@ impl SystemStorage for SystemApi {
         Caller::admit_to(&request, Action::Read, &Resource::Signatures)?;
         let request = request.into_inner();
         if !s3s::path::check_bucket_name(&request.bucket) {
-            return Err(Status::invalid_argument("bucket: expected a valid S3 bucket name"));
+            return Err(invalid_field("bucket", "expected a valid S3 bucket name"));
         }
         let is_native_key = request.access_key.starts_with("PK")
             && request.access_key.len() == ID_CHARS

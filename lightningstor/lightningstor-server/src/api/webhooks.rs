@@ -9,7 +9,7 @@ use lightningstor_proto::v1::{
 };
 use metadata_store::{MetadataStore as _, Record, StoreError, Version};
 use photon_projects::{Project, Projects};
-use photon_runtime::Action;
+use photon_runtime::{Action, advice::invalid_field};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
@@ -140,7 +140,7 @@ impl Webhooks for WebhooksApi {
             && let Err(DestinationError::Forbidden(reason)) =
                 self.destinations.resolve(&spec.url, Some(&project.id)).await
         {
-            return Err(Status::invalid_argument(format!("url: {reason}")));
+            return Err(invalid_field("url", reason));
         }
         let previous = entry.as_ref().map(Record::decode::<WebhookRecord>).transpose();
         let id =
@@ -212,7 +212,7 @@ impl Webhooks for WebhooksApi {
         let format = match format.as_str() {
             "" | "aws" => Format::Aws,
             "minio" => Format::Minio,
-            _ => return Err(Status::invalid_argument("format: expected aws or minio")),
+            _ => return Err(invalid_field("format", "expected aws or minio")),
         };
         if events.is_empty() {
             events = DEFAULT_EVENTS.map(str::to_owned).to_vec();

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use lightningstor_extents::DiskId;
 use photon_dial::next_tick;
-use photon_runtime::Health;
+use photon_runtime::{Health, advice::FixKind};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -45,17 +45,21 @@ pub(crate) async fn report(
         let is_present =
             |disk| disks.local().iter().any(|local| local.id() == disk && !local.disk().has_vanished());
         match own().find(|(disk, info)| !is_present(**disk) && info.record.failure.is_none()) {
-            Some((disk, _)) => missing.warn(
-                format!("disk {disk} is missing"),
-                format!(
-                    "mount it and restart, or, if it is permanently lost: photon storage disk remove {disk}"
-                ),
-            ),
+            Some((disk, _)) => {
+                let fix = FixKind::RemoveDisk.fix().with("disk", disk);
+                let advice = format!("mount it and restart, or, if it is permanently lost: {fix}");
+                missing.warn_with_fix(format!("disk {disk} is missing"), advice, fix);
+            }
             None => missing.ok(),
         }
         match own().find_map(|(disk, info)| Some((*disk, info.record.failure.as_ref()?))) {
             Some((disk, reason)) => {
-                failed.warn(format!("disk {disk} has failed: {reason}"), failed_disk_advice(disk))
+                let fix = FixKind::RemoveDisk.fix().with("disk", disk);
+                failed.warn_with_fix(
+                    format!("disk {disk} has failed: {reason}"),
+                    failed_disk_advice(disk),
+                    fix,
+                );
             }
             None if open_errors.is_empty() => failed.ok(),
             None => failed.warn(

@@ -8,7 +8,7 @@ use fiberlb_proto::v1::{
     CreateLoadBalancerRequest, DeleteLoadBalancerRequest, ListLoadBalancersRequest, LoadBalancer,
     LoadBalancerSpec, PoolSpec, SessionPersistence, UpdateLoadBalancerRequest,
 };
-use photon_runtime::{operator::NonInteractive, output::Row};
+use photon_runtime::{advice::Reason, operator::NonInteractive, output::Row};
 use serde::Serialize;
 use tonic::Code;
 
@@ -216,9 +216,7 @@ pub(super) async fn submit(
     let spec = Some(spec);
     let request = CreateLoadBalancerRequest { project, spec, no_wait: wait.no_wait };
     let response = session.client.load_balancers().create_load_balancer(session.request(request)).await;
-    let has_certificate = response.as_ref().is_err_and(|status| {
-        status.code() == Code::AlreadyExists && status.message().contains("has a certificate")
-    });
+    let has_certificate = response.as_ref().is_err_and(|status| Reason::CertificateExists.explains(status));
     let hint = if has_certificate { "; to use the existing certificate: --certificate NAME" } else { "" };
     let balancer = check_response(response, || format!("load balancer {name} was not created{hint}"))?;
     if has_dns_names && balancer.site.is_none() {

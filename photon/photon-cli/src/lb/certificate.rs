@@ -287,22 +287,7 @@ async fn delete(name_or_id: &str, yes: bool, write_options: &WriteOptions, sessi
     let request =
         DeleteCertificateRequest { project, certificate, expected_version: write_options.if_version };
     let response = session.client.certificates().delete_certificate(session.request(request)).await;
-    let is_used = response.as_ref().is_err_and(|status| {
-        status.code() == Code::FailedPrecondition && status.message().contains("by listener ")
-    });
-    let is_sni = response.as_ref().is_err_and(|status| status.message().ends_with("as an SNI certificate"));
-    let response = check_response(response, || match is_used {
-        true if is_sni => {
-            let hint =
-                session.command(&["listener", "update", "LISTENER", "--remove-sni-certificate", name_or_id]);
-            format!("certificate {name_or_id} was not deleted; remove it from the listener: {hint}")
-        }
-        true => {
-            let hint = session.command(&["listener", "update", "LISTENER", "--certificate", "NAME"]);
-            format!("certificate {name_or_id} was not deleted; give the listener another one: {hint}")
-        }
-        false => format!("certificate {name_or_id} was not deleted"),
-    })?;
+    let response = check_response(response, || format!("certificate {name_or_id} was not deleted"))?;
     session.wait_until_applied(response.version, &write_options.wait).await?;
     Ok(report(&format!("deleted {name_or_id}"))?)
 }

@@ -108,17 +108,17 @@ const FIELDS: [(&str, &str); 86] = [
     ("address", "member"),
 ];
 
-/// Maps the prefix of each not-found message to the command that lists that resource.
+/// Maps each kind of resource to the command that lists it.
 const LIST_HINTS: [(&str, &str); 9] = [
-    ("there is no project", "photon project list"),
-    ("there is no load balancer", "photon lb list"),
-    ("there is no listener", "photon lb listener list"),
-    ("there is no pool", "photon lb pool list"),
-    ("there is no policy", "photon lb policy list LISTENER"),
-    ("there is no member", "photon lb member list POOL"),
-    ("there is no certificate", "photon lb certificate list"),
-    ("there is no address pool", "photon lb address-pool list"),
-    ("there is no node", "photon node list --service lb"),
+    ("project", "photon project list"),
+    ("load_balancer", "photon lb list"),
+    ("listener", "photon lb listener list"),
+    ("pool", "photon lb pool list"),
+    ("policy", "photon lb policy list LISTENER"),
+    ("member", "photon lb member list POOL"),
+    ("certificate", "photon lb certificate list"),
+    ("address_pool", "photon lb address-pool list"),
+    ("node", "photon node list --service lb"),
 ];
 
 impl Service for FiberLb {
@@ -139,13 +139,14 @@ impl VersionedService for FiberLb {
 
 #[cfg(test)]
 mod tests {
+    use photon_runtime::advice::invalid_field;
+
     use super::*;
 
     #[test]
     fn check_timeout_error_names_both_options() {
-        let status = Status::invalid_argument(
-            "pools[0].timeout_ms: 9 is not accepted; accepted: 1 to delay_ms, which is 5",
-        );
+        let status =
+            invalid_field("pools[0].timeout_ms", "9 is not accepted; accepted: 1 to delay_ms, which is 5");
         assert_eq!(
             TRANSLATION.explain(status).message(),
             "--check-timeout (ms): 9 is not accepted; accepted: 1 to --check-interval (ms), which is 5"

@@ -7,7 +7,6 @@ use fiberlb_proto::v1::{
     SessionPersistence, UpdatePoolRequest,
 };
 use photon_runtime::operator::NonInteractive;
-use tonic::Code;
 
 use super::{
     Session,
@@ -236,27 +235,7 @@ async fn delete(pool: &str, yes: bool, write_options: &WriteOptions, session: &S
     let expected_version = write_options.if_version;
     let request = DeletePoolRequest { project, pool: pool.to_owned(), expected_version };
     let response = session.client.pools().delete_pool(session.request(request)).await;
-    let is_used = response.as_ref().is_err_and(|status| {
-        status.code() == Code::FailedPrecondition && status.message().contains("by listener ")
-    });
-    let mentions = |text: &str| response.as_ref().is_err_and(|status| status.message().contains(text));
-    let is_in_policy = mentions(", in policy ");
-    let is_in_rule = mentions(", in access rule ");
-    let response = check_response(response, || match is_used {
-        true if is_in_policy => {
-            let hint = session.command(&["policy", "delete", "LISTENER", "POLICY"]);
-            format!("pool {pool} was not deleted; change or delete the policy: {hint}")
-        }
-        true if is_in_rule => {
-            let hint = session.command(&["access", "delete", "LISTENER", "RULE"]);
-            format!("pool {pool} was not deleted; change or delete the access rule: {hint}")
-        }
-        true => {
-            let hint = session.command(&["listener", "update", "LISTENER", "--pool", "POOL"]);
-            format!("pool {pool} was not deleted; give the listener another one: {hint}")
-        }
-        false => format!("pool {pool} was not deleted"),
-    })?;
+    let response = check_response(response, || format!("pool {pool} was not deleted"))?;
     session.wait_until_applied(response.version, &write_options.wait).await?;
     Ok(report(&format!("deleted {pool}"))?)
 }

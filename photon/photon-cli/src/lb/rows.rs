@@ -471,7 +471,7 @@ pub(super) struct FindingRow {
 }
 
 impl From<Finding> for FindingRow {
-    fn from(Finding { gets_traffic, message, machines }: Finding) -> Self {
+    fn from(Finding { gets_traffic, message, machines, .. }: Finding) -> Self {
         Self { gets_traffic, message, machines }
     }
 }

@@ -322,7 +322,7 @@ mod tests {
 
     fn finding(gets_traffic: bool, message: &str, nodes: &[&str]) -> Finding {
         let nodes = nodes.iter().map(|&name| name.to_owned()).collect();
-        Finding { gets_traffic, message: message.to_owned(), machines: nodes }
+        Finding { gets_traffic, message: message.to_owned(), machines: nodes, fix: None }
     }
 
     /// Builds a load balancer with one listener and one member on these nodes.

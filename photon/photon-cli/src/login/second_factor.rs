@@ -6,6 +6,7 @@ use anyhow::Result;
 use photon_cluster::login::{
     CODE_REQUIRED, LogInRequest, NewSession, SETUP_REQUIRED, logins_client::LoginsClient,
 };
+use photon_runtime::advice::Reason;
 use tonic::transport::Channel;
 
 use super::{password, session::without_hint};
@@ -19,9 +20,13 @@ pub(super) async fn log_in(
     message: LogInRequest,
     timeout: Duration,
 ) -> Result<NewSession> {
+    // An earlier release sends no reason.
+    let has = |status: &tonic::Status, reason: Reason, prefix: &str| {
+        reason.explains(status) || status.message().starts_with(prefix)
+    };
     let code = match client.log_in(request(message.clone(), timeout)).await {
-        Err(status) if status.message().starts_with(CODE_REQUIRED) => read_code()?,
-        Err(status) if status.message().starts_with(SETUP_REQUIRED) => {
+        Err(status) if has(&status, Reason::CodeRequired, CODE_REQUIRED) => read_code()?,
+        Err(status) if has(&status, Reason::SetupRequired, SETUP_REQUIRED) => {
             remark("This user needs a second factor.");
             let setup = request(LogInRequest { begins_totp: true, ..message.clone() }, timeout);
             let setup = client.log_in(setup).await.map_err(without_hint)?.into_inner();

@@ -67,19 +67,18 @@ const FIELDS: [(&str, &str); 44] = [
     ("snat", "--snat"),
 ];
 
-/// Maps the prefix of each not-found message to the command that lists that resource.
+/// Maps each kind of resource to the command that lists it.
 const LIST_HINTS: [(&str, &str); 10] = [
-    ("there is no project", "photon project list"),
-    ("there is no subnet", "photon net subnet list"),
-    ("there is no port", "photon net port list"),
-    ("there is no security group", "photon net group list"),
-    ("there is no rule", "photon net group show GROUP"),
-    ("there is no address group", "photon net address-group list"),
-    ("there is no router", "photon net router list"),
-    ("there is no floating IP", "photon net floating-ip list"),
-    ("there is no node", "photon node list --service net"),
-    // Fallback for networks, and for resource kinds added by newer servers.
-    ("", "photon net list"),
+    ("project", "photon project list"),
+    ("subnet", "photon net subnet list"),
+    ("port", "photon net port list"),
+    ("security_group", "photon net group list"),
+    ("rule", "photon net group show GROUP"),
+    ("address_group", "photon net address-group list"),
+    ("router", "photon net router list"),
+    ("floating_ip", "photon net floating-ip list"),
+    ("node", "photon node list --service net"),
+    ("network", "photon net list"),
 ];
 
 impl Service for PrismNet {
@@ -100,26 +99,20 @@ impl VersionedService for PrismNet {
 
 #[cfg(test)]
 mod tests {
+    use photon_runtime::advice::{invalid_field, not_found};
+
     use super::*;
 
     #[test]
-    fn not_found_always_suggests_a_net_command() {
-        let translate = |message: &str| TRANSLATION.explain(Status::not_found(message)).message().to_owned();
-        assert_eq!(
-            translate("there is no port \"wbe\""),
-            "there is no port \"wbe\"; see photon net port list"
-        );
-        assert_eq!(
-            translate("there is no external network"),
-            "there is no external network; see photon net list"
-        );
+    fn not_found_suggests_list_command() {
+        let status = TRANSLATION.explain(not_found("floating IP", "there is none"));
+        assert_eq!(status.message(), "there is none; see photon net floating-ip list");
     }
 
     #[test]
     fn errors_name_cli_options() {
-        let status = Status::invalid_argument(
-            "vlan_id: 7 is not accepted; accepted: nothing without physical_network",
-        );
+        let status =
+            invalid_field("vlan_id", "7 is not accepted; accepted: nothing without physical_network");
         let translated = TRANSLATION.explain(status);
         assert_eq!(translated.message(), "--vlan: 7 is not accepted; accepted: nothing without --physical");
     }

@@ -143,15 +143,7 @@ pub(super) async fn run(command: FloatingIpCommand, session: &Session) -> Result
             };
             let request = CreateFloatingIpRequest { project: session.project(), spec: Some(spec) };
             let response = floating_ips.create_floating_ip(session.request(request)).await;
-            let needs_router =
-                response.as_ref().is_err_and(|status| status.message().contains("connect it first"));
-            let floating_ip = check_response(response, || match needs_router {
-                true => {
-                    let args = ["router", "create", "NAME", "--subnet", "SUBNET", "--external", "NETWORK"];
-                    format!("no floating IP can be created without a router: {}", session.command(&args))
-                }
-                false => "the floating IP was not created".to_owned(),
-            })?;
+            let floating_ip = check_response(response, || "the floating IP was not created".to_owned())?;
             show(floating_ip, &wait, session).await
         }
         FloatingIpCommand::List => {

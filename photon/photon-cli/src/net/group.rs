@@ -276,16 +276,7 @@ async fn delete(group: &str, yes: bool, write_options: &WriteOptions, session: &
         expected_version: write_options.if_version,
     };
     let response = session.client.security_groups().delete_security_group(session.request(request)).await;
-    let is_used = response.as_ref().is_err_and(|status| {
-        status.code() == Code::FailedPrecondition && status.message().contains("by port ")
-    });
-    let response = check_response(response, || match is_used {
-        true => {
-            let hint = session.command(&["port", "update", "PORT", "--group", "GROUP"]);
-            format!("security group {group} was not deleted; give the port another one: {hint}")
-        }
-        false => format!("security group {group} was not deleted"),
-    })?;
+    let response = check_response(response, || format!("security group {group} was not deleted"))?;
     session.wait_until_applied(response.version, &write_options.wait).await?;
     Ok(report(&format!("deleted {group}"))?)
 }

@@ -9,7 +9,6 @@ use prismnet_proto::v1::{
     AllowedAddress, AllowedAddresses, Binding, CreatePortRequest, DeletePortRequest, FixedIpSpec,
     FixedIpSpecs, ListPortsRequest, Port, PortSpec, UpdatePortRequest,
 };
-use tonic::Code;
 
 use self::row::PortRow;
 use super::{
@@ -194,17 +193,7 @@ pub(super) async fn create(
         binding,
     };
     let response = session.client.ports().create_port(session.request(request)).await;
-    // An exceeded project quota has the same code, so check the message too.
-    let is_full = response.as_ref().is_err_and(|status| {
-        status.code() == Code::ResourceExhausted && status.message().contains("no address left")
-    });
-    check_response(response, || match is_full {
-        true => {
-            let hint = session.command(&["subnet", "create", network, "CIDR"]);
-            format!("no port was created in network {network}; for more addresses: {hint}")
-        }
-        false => format!("no port was created in network {network}"),
-    })
+    check_response(response, || format!("no port was created in network {network}"))
 }
 
 async fn update(args: Update, session: &Session) -> Result<()> {

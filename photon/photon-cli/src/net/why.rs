@@ -8,7 +8,10 @@ use fiberlb_proto::v1::{
     GetLoadBalancerRequest, ListListenersRequest, Listener, ListenerProtocol, LoadBalancer,
 };
 use ipnet::IpNet;
-use photon_runtime::output::{Output, Row, line};
+use photon_runtime::{
+    advice::Reason,
+    output::{Output, Row, line},
+};
 use prismnet_proto::v1::{Outcome, Step, WhyRequest, WhyResponse};
 use serde::Serialize;
 
@@ -17,8 +20,6 @@ use crate::connect::FiberLb;
 
 /// The endpoint name that stands for the nodes in PrismNET's API.
 const HOST: &str = "host";
-/// Part of PrismNET's error for a packet that passes through none of its networks.
-const NO_PORT_INVOLVED: &str = "belongs to none of its ports";
 const TCP: u32 = 6;
 const UDP: u32 = 17;
 const SCTP: u32 = 132;
@@ -153,7 +154,7 @@ pub(super) async fn run(
     };
     let request = WhyRequest { project: session.project(), from: from.clone(), to, protocol, port };
     let response = match (session.client.explanations().why(session.request(request)).await, balancer) {
-        (Err(status), Some(balancer)) if status.message().contains(NO_PORT_INVOLVED) => {
+        (Err(status), Some(balancer)) if involves_no_port(&status) => {
             let listeners = list_listeners(&fiberlb()?, session, &balancer).await?;
             explain_outside(&from, &balancer, &listeners, traffic)
         }
@@ -220,6 +221,11 @@ fn explain_outside(
         steps: vec![Step { passes, message: reason.to_owned(), rule_id: String::new() }],
         ..WhyResponse::default()
     }
+}
+
+/// PrismNET of an earlier release sends no reason.
+fn involves_no_port(status: &tonic::Status) -> bool {
+    Reason::NoPortInvolved.explains(status) || status.message().contains("belongs to none of its ports")
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use photon_records::declarations::{
     Checker,
     v1::{self, CheckCallRequest, CheckCallResponse, Declaration},
 };
+use photon_runtime::advice::ErrorDetail;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 use tonic::{Code, Status};
@@ -42,15 +43,16 @@ pub(super) async fn check(plan: &mut Plan<'_>, cloud: &Cloud) -> Result<()> {
     Ok(())
 }
 
-/// Adds the file, line and key. A service's message begins with the path of the field that it refuses.
+/// Adds the file, line and key.
 fn locate(error: anyhow::Error, plan: &Plan<'_>, step: &Step<'_>) -> anyhow::Error {
-    let message = error
-        .downcast_ref::<Status>()
-        .map_or_else(|| error.to_string(), |status| status.message().to_owned());
-    let refused: Vec<&str> = message.split(": ").next().unwrap_or_default().split(['.', '[']).collect();
-    let field = refused.iter().rev().filter(|name| !name.is_empty()).find_map(|name| {
+    let refused = match error.downcast_ref::<Status>() {
+        Some(status) => ErrorDetail::of(status),
+        // This program's own errors begin with the key.
+        None => ErrorDetail::for_field(error.to_string().split(": ").next().unwrap_or_default()),
+    };
+    let field = refused.field_names().rev().find_map(|name| {
         let mut fields = step.resource.kind.fields.iter();
-        fields.find(|field| field.key == *name || field.path.rsplit('.').next() == Some(*name))
+        fields.find(|field| field.key == name || field.path.rsplit('.').next() == Some(name))
     });
     let id = &step.resource.id;
     let location = match plan.file.resources.get(id) {

@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use clap::Args;
 use photon_runtime::{
+    advice::Reason,
     operator::with_progress,
     output::{Output, line, remark},
 };
@@ -107,9 +108,10 @@ async fn run_with_agent_retry(
     with_progress(attempts, progress_message).await
 }
 
-/// Whether the request failed because the guest agent did not respond.
+/// Whether the request failed because the guest agent did not respond. An earlier release sends no reason.
 fn has_no_agent(status: &Status) -> bool {
-    status.code() == Code::FailedPrecondition && status.message().contains("agent")
+    Reason::AgentNotResponding.explains(status)
+        || (status.code() == Code::FailedPrecondition && status.message().contains("agent"))
 }
 
 fn print(response: RunProgramResponse, output: Output) -> Result<()> {

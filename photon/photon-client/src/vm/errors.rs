@@ -48,49 +48,47 @@ const FIELDS: [(&str, &str); 36] = [
     ("kernel_arguments", "--kernel-arguments"),
 ];
 
-/// The prefix of each not-found message from PlasmaVMC or, through it, PrismNET, with the command that lists
-/// those resources.
+/// Each kind of resource of PlasmaVMC or, through it, PrismNET, with the command that lists it.
 const LIST_HINTS: [(&str, &str); 12] = [
-    ("there is no project", "photon project list"),
-    ("there is no volume", "photon vm volume list"),
-    ("there is no snapshot", "photon vm snapshot list"),
-    ("there is no template", "photon vm template list"),
-    ("there is no image", "photon image list"),
-    ("there is no key pair", "photon vm key list"),
-    ("there is no group", "photon vm group list"),
-    ("there is no node", "photon node list --service vm"),
-    ("there is no network", "photon net list"),
-    ("there is no port", "photon net port list"),
-    ("there is no security group", "photon net group list"),
-    // Fallback for instances and for resource types added by newer servers.
-    ("", "photon vm list"),
+    ("project", "photon project list"),
+    ("volume", "photon vm volume list"),
+    ("snapshot", "photon vm snapshot list"),
+    ("template", "photon vm template list"),
+    ("image", "photon image list"),
+    ("key_pair", "photon vm key list"),
+    ("group", "photon vm group list"),
+    ("node", "photon node list --service vm"),
+    ("network", "photon net list"),
+    ("port", "photon net port list"),
+    ("security_group", "photon net group list"),
+    ("instance", "photon vm list"),
 ];
 
 #[cfg(test)]
 mod tests {
-    use tonic::Status;
+    use photon_runtime::advice::{invalid_field, not_found};
 
     use super::*;
 
     #[test]
     fn not_found_suggests_list_command() {
-        let translate = |message: &str| TRANSLATION.explain(Status::not_found(message)).message().to_owned();
-        for (message, list) in [
-            ("there is no instance \"wbe\" in the project", "photon vm list"),
-            ("there is no image \"debain\" in the project", "photon image list"),
-            ("there is no network \"shpo\" in the project", "photon net list"),
-            ("there is no group \"web\" in the project", "photon vm group list"),
-            ("there is no security group \"web\" in the project", "photon net group list"),
+        for (kind, list) in [
+            ("instance", "photon vm list"),
+            ("image", "photon image list"),
+            ("network", "photon net list"),
+            ("group", "photon vm group list"),
+            ("security group", "photon net group list"),
         ] {
-            assert_eq!(translate(message), format!("{message}; see {list}"));
+            let status = TRANSLATION.explain(not_found(kind, "there is none"));
+            assert_eq!(status.message(), format!("there is none; see {list}"));
         }
     }
 
     #[test]
     fn validation_errors_name_cli_options() {
-        let status = Status::invalid_argument("interfaces[0].address: 10.0.0.5 is taken");
+        let status = invalid_field("interfaces[0].address", "10.0.0.5 is taken");
         assert_eq!(TRANSLATION.explain(status).message(), "address=: 10.0.0.5 is taken");
-        let status = Status::invalid_argument("memory_mib: 0 is not accepted; accepted: 64 to 1048576");
+        let status = invalid_field("memory_mib", "0 is not accepted; accepted: 64 to 1048576");
         assert!(TRANSLATION.explain(status).message().starts_with("--memory: 0 "));
     }
 }

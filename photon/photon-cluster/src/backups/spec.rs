@@ -1,6 +1,7 @@
 //! Validates backup targets and schedules. The limits keep all of them within one record.
 
 use photon_join_proto::cloud::{BackupCheck, BackupResult, BackupSchedule, BackupTarget};
+use photon_runtime::advice::invalid_request;
 use tonic::Status;
 
 use super::time_of_day::TimeOfDay;
@@ -18,8 +19,8 @@ const SCOPE_BYTES_MAX: usize = 8 << 10;
 const KEEP_MAX: u32 = 1_000;
 const INTERVAL_S_MAX: u64 = 3_650 * 86_400;
 
-fn require(is_valid: bool, message: impl Into<String>) -> Result<(), Status> {
-    if is_valid { Ok(()) } else { Err(Status::invalid_argument(message)) }
+fn require(field: &str, is_valid: bool, message: impl Into<String>) -> Result<(), Status> {
+    if is_valid { Ok(()) } else { Err(invalid_request(field, message)) }
 }
 
 /// Checks the name of a backup target or schedule.
@@ -28,6 +29,7 @@ fn require(is_valid: bool, message: impl Into<String>) -> Result<(), Status> {
 /// `INVALID_ARGUMENT`, with the accepted syntax.
 pub fn validate_backup_name(name: &str) -> Result<(), Status> {
     require(
+        "name",
         name.len() <= NAME_BYTES_MAX
             && name.starts_with(|first: char| first.is_ascii_alphanumeric())
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)),
@@ -48,12 +50,13 @@ pub fn target(target: &BackupTarget) -> Result<(), Status> {
         ("secret_key", &target.secret_key, TEXT_BYTES_MAX),
         ("ca_pem", &target.ca_pem, CA_BYTES_MAX),
     ] {
-        require(text.len() <= bytes_max, format!("{field} is longer than {bytes_max} bytes"))?;
+        require(field, text.len() <= bytes_max, format!("{field} is longer than {bytes_max} bytes"))?;
     }
-    require(!target.passphrase.is_empty(), "a target needs a passphrase")?;
+    require("passphrase", !target.passphrase.is_empty(), "a target needs a passphrase")?;
     let has_account =
         [&target.endpoint, &target.access_key, &target.secret_key].iter().all(|text| !text.is_empty());
     require(
+        "location",
         target.location.starts_with('/') || (target.location.starts_with("s3://") && has_account),
         "location must be an absolute directory, or s3://BUCKET/PREFIX with an endpoint and keys",
     )
@@ -61,21 +64,35 @@ pub fn target(target: &BackupTarget) -> Result<(), Status> {
 
 pub(super) fn schedule(schedule: &BackupSchedule) -> Result<(), Status> {
     validate_backup_name(&schedule.name)?;
-    require((1..=INTERVAL_S_MAX).contains(&schedule.every_s), "the interval must be 1 second to 3650 days")?;
-    TimeOfDay::parse(schedule)?;
-    require(schedule.verify_percent <= 100, "the share to verify must be 0 to 100 percent")?;
     require(
+        "every_s",
+        (1..=INTERVAL_S_MAX).contains(&schedule.every_s),
+        "the interval must be 1 second to 3650 days",
+    )?;
+    TimeOfDay::parse(schedule)?;
+    require(
+        "verify_percent",
+        schedule.verify_percent <= 100,
+        "the share to verify must be 0 to 100 percent",
+    )?;
+    require(
+        "rate_limit_bytes_per_s",
         !(1..RATE_BYTES_PER_S_MIN).contains(&schedule.rate_limit_bytes_per_s),
         "the rate limit must be at least 1 KiB per second",
     )?;
     let retention = schedule.retention.unwrap_or_default();
     let counts = [retention.last, retention.daily, retention.weekly, retention.monthly];
     require(
+        "retention",
         retention.last > 0 && counts.iter().all(|count| *count <= KEEP_MAX),
         format!("retention keeps at least the last backup, and at most {KEEP_MAX} of each kind"),
     )?;
     let scope_bytes: usize = schedule.only.iter().chain(&schedule.exclude).map(|text| text.len() + 1).sum();
-    require(scope_bytes <= SCOPE_BYTES_MAX, format!("the selectors are longer than {SCOPE_BYTES_MAX} bytes"))
+    require(
+        "only",
+        scope_bytes <= SCOPE_BYTES_MAX,
+        format!("the selectors are longer than {SCOPE_BYTES_MAX} bytes"),
+    )
 }
 
 /// Whether a schedule has a setting that needs a repository, and that earlier releases ignore.
@@ -88,16 +105,21 @@ pub fn has_upkeep_settings(schedule: &BackupSchedule) -> bool {
 
 /// Checks the size of a target's findings.
 pub fn check(check: &BackupCheck) -> Result<(), Status> {
-    for names in [&check.present, &check.missing] {
+    for (field, names) in [("present", &check.present), ("missing", &check.missing)] {
         require(
+            field,
             names.len() <= CHECKED_BACKUPS_MAX,
             format!("a list has at most {CHECKED_BACKUPS_MAX} backups"),
         )?;
         names.iter().try_for_each(|name| validate_backup_name(name))?;
     }
     let is_percent = |key: &String| (0..=100).any(|percent| percent.to_string() == *key);
-    require(check.rounds.keys().all(is_percent), "the keys of rounds must be 0 to 100")?;
-    require(check.damage.len() <= DAMAGE_BYTES_MAX, format!("damage is longer than {DAMAGE_BYTES_MAX} bytes"))
+    require("rounds", check.rounds.keys().all(is_percent), "the keys of rounds must be 0 to 100")?;
+    require(
+        "damage",
+        check.damage.len() <= DAMAGE_BYTES_MAX,
+        format!("damage is longer than {DAMAGE_BYTES_MAX} bytes"),
+    )
 }
 
 /// Cuts the texts of a result to their limit.

@@ -2,6 +2,7 @@
 
 use jiff::{Timestamp, ToSpan as _, civil::Time, tz::TimeZone};
 use photon_join_proto::cloud::BackupSchedule;
+use photon_runtime::advice::invalid_request;
 use tonic::Status;
 
 const DAY_S: u64 = 86_400;
@@ -26,14 +27,14 @@ impl TimeOfDay {
             return Ok(None);
         }
         let time = Time::strptime("%H:%M", at).ok().filter(|_| at.len() <= 5);
-        let time = time.ok_or_else(|| Status::invalid_argument("the time of day must be 00:00 to 23:59"))?;
+        let time = time.ok_or_else(|| invalid_request("at", "the time of day must be 00:00 to 23:59"))?;
         if !every_s.is_multiple_of(DAY_S) {
-            return Err(Status::invalid_argument("a time of day needs an interval of whole days"));
+            return Err(invalid_request("every_s", "a time of day needs an interval of whole days"));
         }
         let unknown = "the time zone must be a name in this node's tzdata, such as Europe/Berlin";
         let zone = match time_zone.as_str() {
             "" | "UTC" => TimeZone::UTC,
-            name => TimeZone::get(name).map_err(|_unknown| Status::invalid_argument(unknown))?,
+            name => TimeZone::get(name).map_err(|_unknown| invalid_request("time_zone", unknown))?,
         };
         Ok(Some(Self { time, zone, days: (every_s / DAY_S).cast_signed() }))
     }

@@ -15,7 +15,7 @@ use std::{
 
 use futures::future::join_all;
 use photon_join_proto::cloud::Process;
-use photon_runtime::output::Row;
+use photon_runtime::{advice::Fix, output::Row};
 use serde::Serialize;
 
 use self::probe::{Kind, ProbeResult};
@@ -66,6 +66,8 @@ pub(super) struct Warning {
     pub(super) check: String,
     pub(super) problem: String,
     pub(super) fix: String,
+    #[serde(skip)]
+    pub(super) action: Option<Fix>,
 }
 
 /// A member of FlareDB or ChainFire.

@@ -6,12 +6,12 @@ pub(crate) mod tests;
 use std::fmt;
 
 use photon_join_proto::cloud::Problem;
-use photon_runtime::roster::RosterNode;
+use photon_runtime::{advice::FixKind, roster::RosterNode};
 
 use super::{
     problem,
     processes::{Member, ProcessRow},
-    warning,
+    warning, with_fixes,
 };
 
 /// The voter counts of FlareDB or ChainFire, whichever tolerates fewer failures.
@@ -76,17 +76,22 @@ pub(super) fn check(rows: &[ProcessRow], roster: &[RosterNode]) -> Vec<Problem> 
     }
     let Some(quorum) = Quorum::from_rows(rows, roster) else { return problems };
     let is_degraded = quorum.ready < quorum.voters;
-    let fix = match quorum.failure_tolerance() {
+    let mut fixes = Vec::new();
+    let advice = match quorum.failure_tolerance() {
         None => "start the other voters; if they are lost for good: photon node recover",
         Some(_) if is_degraded => {
+            fixes.extend([FixKind::AddVoter.fix(), FixKind::RemoveNode.fix()]);
             "start the missing voter, or replace it: join a node with `photon token create --join --voter`, and then \
              run: photon node remove NAME"
         }
-        Some(0) if problems.is_empty() => "add voters: photon token create --join --voter",
+        Some(0) if problems.is_empty() => {
+            fixes.push(FixKind::AddVoter.fix());
+            "add voters: photon token create --join --voter"
+        }
         Some(0) => "wait until all voters have their votes",
         Some(_) => return problems,
     };
-    problems.push(problem(is_degraded, "quorum", "cloud", &quorum.to_string(), fix));
+    problems.push(with_fixes(problem(is_degraded, "quorum", "cloud", &quorum.to_string(), advice), fixes));
     problems
 }
 

@@ -12,13 +12,13 @@ use futures::future::join_all;
 use photon_checks::{ResourceProblem, v1::Empty};
 use photon_join_proto::cloud::Problem;
 use photon_projects::DEFAULT_PROJECT;
-use photon_runtime::roster::RosterNode;
+use photon_runtime::{advice::Fix, roster::RosterNode};
 
 use super::{
     Prober, ProcessRow,
     findings::Findings,
     prober::{checks_client, if_supported},
-    problem, sort, warning,
+    problem, sort, warning, with_fixes,
 };
 
 const SERVICES: [(&str, &str); 3] =
@@ -190,5 +190,6 @@ fn to_problem(found: &ResourceProblem) -> Problem {
         false => format!("{}/{}", found.project, found.name),
     };
     let is_error = is_operators(found) && found.kind != RECOVERED;
-    problem(is_error, &found.kind, &subject, &found.message, &found.fix)
+    let fixes = found.fixes.iter().map(|fix| Fix::from_parts(fix.kind.clone(), fix.arguments.clone()));
+    with_fixes(problem(is_error, &found.kind, &subject, &found.message, &found.fix), fixes)
 }

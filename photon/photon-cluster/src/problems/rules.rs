@@ -8,7 +8,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use photon_join_proto::cloud::Problem;
-use photon_runtime::roster::RosterNode;
+use photon_runtime::{advice::FixKind, roster::RosterNode};
 
 use super::{
     error,
@@ -19,7 +19,7 @@ use super::{
     processes::{Health, ProcessRow},
     quorum::{self, Quorum},
     resources::Resources,
-    warning,
+    warning, with_fixes,
 };
 
 /// The source of the findings that can always be evaluated.
@@ -161,6 +161,7 @@ fn check_quorum(evidence: &Evidence<'_>, has_quorum: bool, findings: &mut Findin
         }
         if has_full_disk && is_error(&problem) {
             problem.fix = "free space on the full disk first, and start any voter that is down".to_owned();
+            problem.fixes.clear();
         }
         if is_only_space {
             findings.symptoms.insert(problem.id);
@@ -180,8 +181,8 @@ fn check_processes(rows: &[ProcessRow], has_quorum: bool, findings: &mut Finding
         };
         if let Some(node) = row.node.as_ref().filter(|node| !live_nodes.contains(node)) {
             let message = format!("none of its processes answers: {}", row.why);
-            let fix = format!("start it and check its network; if it is lost: photon node remove {node}");
-            findings.add(PROBES, [error("node", node, message, &fix)]);
+            let is_voter = rows.iter().any(|other| other.is_store() && other.node == row.node);
+            findings.add(PROBES, [absent_node(node, is_voter, message)]);
             findings.symptoms.insert(problem.id);
         } else if !has_quorum && !row.is_store() && row.health == Health::NotReady {
             findings.symptoms.insert(problem.id);
@@ -189,6 +190,18 @@ fn check_processes(rows: &[ProcessRow], has_quorum: bool, findings: &mut Finding
             findings.add(&row.id(), [problem]);
         }
     }
+}
+
+/// Removing a voter without a standby would leave the cloud with fewer voters.
+fn absent_node(node: &str, is_voter: bool, message: String) -> Problem {
+    let remove = FixKind::RemoveNode.fix().with("name", node);
+    let join = is_voter.then(|| FixKind::AddVoter.fix());
+    let steps = match &join {
+        Some(join) => format!(", join a standby unless there is one (`{join}`), and then run: {remove}"),
+        None => format!(": {remove}"),
+    };
+    let advice = format!("start it and check its network; if it is lost{steps}");
+    with_fixes(error("node", node, message, &advice), join.into_iter().chain([remove]))
 }
 
 fn check_notices(rows: &[ProcessRow], has_quorum: bool, findings: &mut Findings) {
@@ -209,9 +222,10 @@ fn check_notices(rows: &[ProcessRow], has_quorum: bool, findings: &mut Findings)
             let is_error = ERROR_NOTICES.contains(&kind);
             if SERVICE_NOTICES.contains(&kind) {
                 let problem = problem(is_error, kind, row.service(), &notice.problem, &notice.fix);
-                findings.add(row.service(), [problem]);
+                findings.add(row.service(), [with_fixes(problem, notice.action.clone())]);
             } else {
-                findings.add(&row.id(), [process_problem(row, is_error, kind, &notice.problem, &notice.fix)]);
+                let problem = process_problem(row, is_error, kind, &notice.problem, &notice.fix);
+                findings.add(&row.id(), [with_fixes(problem, notice.action.clone())]);
             }
         }
         for (name, note) in row.notes.iter().filter(|_| row.is_ready()) {
@@ -241,11 +255,13 @@ fn process_problem(row: &ProcessRow, is_error: bool, kind: &str, message: &str, 
 }
 
 fn logs_fix(row: &ProcessRow) -> String {
-    let place = match row.health {
-        Health::NoAnswer => "start its node if that is down; there",
-        _ => "on its node",
-    };
-    format!("{place}: photon logs {}", row.service())
+    let logs = format!("photon logs {}", row.service());
+    match row.health {
+        Health::NoAnswer => format!(
+            "start its node if that is down; there: {logs}; if the process hangs, end it with `kill -KILL`, and it restarts"
+        ),
+        _ => format!("on its node: {logs}"),
+    }
 }
 
 fn check_feature_levels(rows: &[ProcessRow], findings: &mut Findings) {

@@ -21,11 +21,16 @@ export function withSignal(signal, start) {
 }
 
 export class ApiError extends Error {
-  /** @param {{code?: string, message: string, field?: string}} details */
-  constructor({ code = "invalid_argument", message, field }) {
+  /**
+   * `field` is the name of a form's field. The API's own field is in `details`.
+   * @param {{code?: string, message: string, field?: string, details?: {type: string, debug: ErrorDetail}[]}} error
+   */
+  constructor({ code = "invalid_argument", message, field, details = [] }) {
     super(message);
     this.code = code;
     this.field = field;
+    /** @type {ErrorDetail} */
+    this.detail = details.find(({ type }) => type === "photon.advice.v1.ErrorDetail")?.debug ?? {};
   }
 }
 

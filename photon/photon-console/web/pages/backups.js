@@ -45,21 +45,21 @@ export function scheduleForm(targets, schedule) {
     fields: [
       { name: "target", label: "Target", value: schedule?.target, required: true, options: targets },
       { name: "name", label: "Name", hint: "Default: the target's name.", when: () => !schedule },
-      { name: "every", label: "Every", type: "number", value: every, required: true, errors: /interval/ },
+      { name: "every", label: "Every", type: "number", value: every, required: true, apiNames: ["every_s"] },
       {
         name: "unit",
         label: "Unit",
         value: unit,
         options: Object.entries({ d: "days", h: "hours", m: "minutes", s: "seconds" }),
       },
-      { name: "at", label: "Time of day", value: schedule?.at, hint: "Such as 02:30.", errors: /time of day/ },
-      { name: "zone", label: "Time zone", value: schedule?.time_zone, hint: "Default: UTC.", errors: /time zone/ },
+      { name: "at", label: "Time of day", value: schedule?.at, hint: "Such as 02:30." },
+      { name: "zone", label: "Time zone", value: schedule?.time_zone, hint: "Default: UTC.", apiNames: ["time_zone"] },
       {
         name: "verify",
         label: "Percent to verify",
         type: "number",
         value: schedule?.verify_percent || undefined,
-        errors: /share to verify/,
+        apiNames: ["verify_percent"],
       },
       {
         name: "last",
@@ -67,7 +67,7 @@ export function scheduleForm(targets, schedule) {
         type: "number",
         value: retention.last,
         required: true,
-        errors: /retention/,
+        apiNames: ["retention"],
       },
       ...PERIODS.map((period) => ({
         name: period,

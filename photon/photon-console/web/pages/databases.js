@@ -15,7 +15,7 @@ const SIZE = {
   type: "number",
   required: true,
   hint: "The limit on keys and values. It is reserved in the project's budget.",
-  errors: /bytes_max|budget/,
+  apiNames: ["bytes_max"],
 };
 
 /** @type {Action} */

@@ -37,9 +37,7 @@ const createZone = {
 };
 
 /** @type {Action["fixes"]} */
-export const missingZoneFixes = (message) => [
-  message.includes("photon dns zone create") && { ...createZone, isGlobal: spansProjects() },
-];
+export const missingZoneFixes = ({ kind }) => [kind === "create_zone" && { ...createZone, isGlobal: spansProjects() }];
 
 /** @param {Values} input */
 const isTransfer = ({ source }) => source === "axfr";
@@ -64,7 +62,7 @@ const importZone = {
       label: "Zone file",
       type: "file",
       required: true,
-      errors: /\bline \d|zone.file/,
+      apiNames: ["zone_file"],
       when: (input) => !isTransfer(input),
     },
     { name: "primary", label: "Server", required: true, hint: "HOST or HOST:PORT.", when: isTransfer },

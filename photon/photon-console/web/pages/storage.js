@@ -93,7 +93,7 @@ const BucketPage = ({ id, prefix = "" }) => [
 /** @type {Field[]} */
 const KEY_FIELDS = [
   { name: "comment", label: "Comment" },
-  { name: "days", label: "Expires in (days)", type: "number", hint: "Empty: never.", errors: /lifetime/ },
+  { name: "days", label: "Expires in (days)", type: "number", hint: "Empty: never.", apiNames: ["lifetime_s"] },
   { name: "bucket", label: "Bucket", blank: "All", options: async () => (await listBuckets()).map(nameOf) },
   { name: "prefix", label: "Key prefix", when: ({ bucket }) => bucket },
   { name: "is_read_only", label: "Read-only", type: "checkbox" },

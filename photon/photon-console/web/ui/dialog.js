@@ -63,7 +63,7 @@ export function Dialog({ action, onClose }) {
   const group = (advanced) => html`<div class="fields">
     ${shown.map((field) => Boolean(field.advanced) === advanced && html`<${FormField} key=${field.name} field=${field} project=${project} idPrefix=${idPrefix} error=${error} />`)}
   </div>`;
-  const fixes = inProject(project, () => permitted((error && action.fixes?.(error.message)) || []));
+  const fixes = inProject(project, () => permitted((error?.detail.fix && action.fixes?.(error.detail.fix)) || []));
   const form = html`<form noValidate onSubmit=${submit}
     onInput=${(/** @type {FormEvent} */ event) => setValues(readValues(event.currentTarget, fields))}>
     ${group(false)}

@@ -84,16 +84,18 @@ export function firstInvalid(form, fields) {
 }
 
 /**
- * The APIs' errors name a request field or quote its value.
+ * Finds the field that an error is about: by the path in its detail, or else by the value that it quotes.
  * @type {(error: ApiError, fields: Field[], values: Values) => string | undefined}
  */
-export function blamedField({ code, message, field }, fields, values) {
+export function blamedField({ code, message, field, detail }, fields, values) {
   if (field || /unavailable|permission_denied|deadline_exceeded|unknown|aborted/.test(code)) return field;
   const shown = fields.filter(({ when }) => !when || when(values));
   const tokens = message.split(/[\s"`,;]+|: /);
+  const path = (detail.field ?? "").split(/[.[]/).reverse();
+  const named = path.flatMap((part) => shown.filter(({ name, apiNames }) => name === part || apiNames?.includes(part)));
   const found =
-    shown.find(({ name }) => new RegExp(`^(\\S+\\.)?${name}\\S*:`).test(message)) ??
-    shown.find(({ errors }) => errors?.test(message)) ??
+    named.at(0) ??
+    shown.find(({ name }) => path[0].startsWith(`${name}_`) || path[0] === `${name}s`) ??
     shown.find(({ name }) => tokens.includes(values[name]) || message.includes(`"${values[name]}"`)) ??
     shown.find(({ name }) => shown.length === 1 || (name === "name" && code === "already_exists"));
   return found?.name;

@@ -1,61 +1,45 @@
-// Turns the commands that services suggest into actions. No command is run: a known one is replaced by its API calls.
+// Turns the fixes that services suggest into actions. Only a fix's kind selects the action, and an unknown kind has none.
 
 import { photon, quote } from "../lib/command.js";
 import { html } from "../vendor/preact.js";
 import { button, permitted } from "./widgets.js";
 
-/** Words as a shell reads them, up to the punctuation of the surrounding sentence. */
-const COMMAND = /\bphoton ((?:'[^']*'|\\'|,(?! )|[^;`,'])+)/g;
-const WORD = /(?:'[^']*'|\\'|[^\s'])+/g;
-const VARIABLE = /^[A-Z]+$/;
-
-/** @type {(word: string) => string} */
-const unquote = (word) => word.replace(/'([^']*)'|\\(')/g, "$1$2");
-
-/**
- * Returns the words of each command in a message.
- * @type {(message: string) => string[][]}
- */
-export const commandsIn = (message) => [...message.matchAll(COMMAND)].map(([, line]) => (line.match(WORD) ?? []).map(unquote));
-
-/**
- * Returns the values of a pattern's variables, if the whole command matches. The page decides the project, so `--project` is
- * ignored.
- * @type {(pattern: string, command: string[]) => Values | undefined}
- */
-export function matchCommand(pattern, command) {
-  const words = command.at(-2) === "--project" ? command.slice(0, -2) : command;
-  const parts = pattern.split(" ");
-  const isMatch = parts.length === words.length && parts.every((part, index) => VARIABLE.test(part) || part === words[index]);
-  if (!isMatch) return undefined;
-  return Object.fromEntries(parts.flatMap((part, index) => (VARIABLE.test(part) ? [[part.toLowerCase(), words[index]]] : [])));
-}
+const VARIABLE = /^[A-Z_]+$/;
 
 /** @type {(fix: Fix, values: Values) => Action} */
-export function fixAction({ pattern, label, text, fields = [], run, isGlobal = false, ...rest }, values) {
+function fixAction({ command, label, text, fields = [], run, isGlobal = false, ...rest }, values) {
   return {
     ...rest,
     isGlobal,
     label: label(values),
     text: text?.(values),
-    fields: fields.filter(({ name }) => values[name] === name.toUpperCase()),
+    fields: fields.filter(({ name }) => values[name] === undefined),
     command(input) {
       const filled = { ...values, ...input };
-      const words = pattern.split(" ").map((part) => (VARIABLE.test(part) ? quote(filled[part.toLowerCase()]) : part));
+      const words = command.split(" ").map((word) => (VARIABLE.test(word) ? quote(filled[word.toLowerCase()]) : word));
       return photon(words.join(" "), [], isGlobal ? { project: undefined } : {});
     },
     run: (input, task) => run({ ...values, ...input }, task),
   };
 }
 
-/** @type {(fixes: Fix[], commands: string[][]) => Action[]} */
-export const fixActions = (fixes, commands) =>
-  commands.flatMap((command) =>
-    fixes.flatMap((fix) => {
-      const values = matchCommand(fix.pattern, command);
-      return values ? fixAction(fix, values) : [];
-    }),
-  );
+/** @type {(fix: Fix, values: Values) => boolean} */
+function isComplete({ command, fields = [] }, values) {
+  const variables = command.split(" ").filter((word) => VARIABLE.test(word));
+  return variables
+    .map((word) => word.toLowerCase())
+    .every((name) => name in values || fields.some((field) => field.name === name));
+}
+
+/**
+ * Returns the action for a suggestion, if its kind is one of `fixes` and the dialog can ask for each absent argument.
+ * @type {(fixes: Fix[], suggestion: SuggestedFix | undefined) => Action[]}
+ */
+export function fixActions(fixes, suggestion) {
+  const fix = fixes.find(({ kind }) => kind === suggestion?.kind);
+  const values = suggestion?.arguments ?? {};
+  return fix && isComplete(fix, values) ? [fixAction(fix, values)] : [];
+}
 
 /**
  * Returns false if the user may apply none of the fixes.

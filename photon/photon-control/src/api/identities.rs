@@ -4,7 +4,7 @@ use photon_join_proto::cloud::{
     InviteUserRequest, LinkUserRequest, User, UserRequest, identities_server::Identities,
 };
 use photon_projects::users::OidcIdentity;
-use photon_runtime::Action;
+use photon_runtime::{Action, advice::invalid_field};
 use tonic::{Request, Response, Status};
 
 use super::{Api, Reply, require_field};
@@ -54,9 +54,7 @@ impl Identities for Api {
 impl Api {
     async fn identity_of(&self, subject: &str) -> Result<OidcIdentity, Status> {
         if subject.len() > SUBJECT_BYTES_MAX {
-            return Err(Status::invalid_argument(format!(
-                "subject: expected at most {SUBJECT_BYTES_MAX} bytes"
-            )));
+            return Err(invalid_field("subject", format!("expected at most {SUBJECT_BYTES_MAX} bytes")));
         }
         let issuer = self.identity()?.provider_settings().await?.issuer;
         if issuer.is_empty() {

@@ -7,7 +7,7 @@ use photon_cluster::node_loss::Departure;
 use photon_join_proto::cloud::{
     CheckNodesRequest, GetToleranceRequest, NodeCheck, Tolerance, node_checks_server::NodeChecks,
 };
-use photon_runtime::{Action, Resource, authorize, principal, roster::RosterNode};
+use photon_runtime::{Action, Resource, advice::invalid_field, authorize, principal, roster::RosterNode};
 use tokio::{sync::Mutex, time::Instant};
 use tonic::{Request, Response, Status};
 
@@ -27,7 +27,7 @@ impl NodeChecks for Api {
         authorize(principal(&request)?, Action::Read, &Resource::Disks)?;
         let CheckNodesRequest { nodes, is_removal } = request.into_inner();
         if nodes.len() > NODES_MAX {
-            return Err(Status::invalid_argument(format!("nodes: at most {NODES_MAX} are accepted")));
+            return Err(invalid_field("nodes", format!("at most {NODES_MAX} are accepted")));
         }
         let report = self.control()?.problems.report(true).await?;
         let mut names = Vec::new();

@@ -9,7 +9,7 @@ use photon_join_proto::cloud::{
     problems_server::Problems, project_problems_server::ProjectProblems,
 };
 use photon_projects::DEFAULT_PROJECT;
-use photon_runtime::{Action, Resource, authorize, period_start, principal};
+use photon_runtime::{Action, Resource, advice::invalid_field, authorize, period_start, principal};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Response, Status};
 
@@ -77,7 +77,7 @@ impl PortProbes for Api {
         }
         let targets = &request.get_ref().targets;
         if targets.len() > PORTS_MAX {
-            return Err(Status::invalid_argument(format!("targets: at most {PORTS_MAX} are accepted")));
+            return Err(invalid_field("targets", format!("at most {PORTS_MAX} are accepted")));
         }
         Ok(Response::new(CheckPortsResponse { ports: ports::probe(targets).await }))
     }

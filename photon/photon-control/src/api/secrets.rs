@@ -6,7 +6,7 @@ use photon_join_proto::cloud::{
     Empty, ExposedSecret, ListExposedSecretsResponse, ListSecretsResponse, ReplaceSecretRequest,
     secrets_server::Secrets,
 };
-use photon_runtime::Action;
+use photon_runtime::{Action, advice::invalid_field};
 use tonic::{Request, Response, Status};
 
 use super::{Api, Reply, edit_error_status, require_field};
@@ -25,10 +25,10 @@ impl Secrets for Api {
         require_field("secret_kind", &secret_kind)?;
         let kind = Kind::from_name(&secret_kind).ok_or_else(|| {
             let names: Vec<_> = Kind::ALL.iter().map(|kind| kind.name()).collect();
-            Status::invalid_argument(format!("secret_kind: expected one of {}", names.join(", ")))
+            invalid_field("secret_kind", format!("expected one of {}", names.join(", ")))
         })?;
         if prepare && kind != Kind::Ca {
-            return Err(Status::invalid_argument("prepare: only the CA can be prepared"));
+            return Err(invalid_field("prepare", "only the CA can be prepared"));
         }
         // A node that was removed just now must not get the new secret.
         let records = self.records()?;

@@ -7,7 +7,7 @@ use photon_join_proto::cloud::{
     self, join_tokens_server::JoinTokens, token_lifetimes_server::TokenLifetimes, tokens_server::Tokens,
 };
 use photon_projects::{Grant, StoredToken, TokenCreator, TokenRecord, ownership::OwnerState};
-use photon_runtime::{Action, UserRef, audit};
+use photon_runtime::{Action, UserRef, advice::invalid_field, audit};
 use tonic::{Request, Response, Status};
 
 use super::{Api, Reply, bearer_token, members::Membership, require_field};
@@ -112,9 +112,8 @@ impl TokenLifetimes for Api {
         let (request, membership) = self.authorize_member(request, Action::Admin)?;
         let cloud::CreateExpiringTokenRequest { name, role, project, lifetime_s } = request;
         if !(1..=LIFETIME_S_MAX).contains(&lifetime_s) {
-            let message =
-                format!("lifetime_s: {lifetime_s}, expected 1 to {LIFETIME_S_MAX}, which is ten years");
-            return Err(Status::invalid_argument(message));
+            let description = format!("{lifetime_s}, expected 1 to {LIFETIME_S_MAX}, which is ten years");
+            return Err(invalid_field("lifetime_s", description));
         }
         self.identity()?.require_support("an expiring token").await?;
         let lifetime = Duration::from_secs(lifetime_s.into());

@@ -8,7 +8,7 @@ use photon_join_proto::cloud::{
     audit_peers_server::{AuditPeers, AuditPeersServer},
     audit_server::{self, AuditServer},
 };
-use photon_runtime::{GrpcServer, Principal, principal};
+use photon_runtime::{GrpcServer, Principal, advice::not_found, principal};
 use tokio::{task::spawn_blocking, time::timeout};
 use tonic::{Request, Response, Status};
 
@@ -45,7 +45,7 @@ impl Audit {
                 if project.is_empty() || project == own || project == self.0.projects.name(own) {
                     Ok(Scope::Member(own.clone()))
                 } else {
-                    Err(Status::not_found(format!("there is no project {project:?}")))
+                    Err(not_found("project", format!("there is no project {project:?}")))
                 }
             }
             _ => Err(Status::permission_denied(format!("{caller} may not read the audit log"))),

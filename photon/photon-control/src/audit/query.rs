@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use photon_join_proto::cloud::{AuditEntry, ListAuditEntriesRequest};
-use photon_runtime::audit::Outcome;
+use photon_runtime::{advice::invalid_request, audit::Outcome};
 use regex::{Regex, RegexBuilder};
 use tonic::Status;
 
@@ -58,23 +58,24 @@ fn matcher(text: &str) -> Result<Regex, Status> {
 impl Query {
     pub(super) fn new(request: &ListAuditEntriesRequest, scope: Scope) -> Result<Self, Status> {
         let ListAuditEntriesRequest { user, service, action, outcome, search, page_token, .. } = request;
-        let invalid = |message: &str| Status::invalid_argument(message);
+        let invalid = |field: &str, defect: &str| invalid_request(field, format!("{field} {defect}"));
         for (name, text) in [("user", user), ("service", service), ("action", action), ("search", search)] {
             if text.len() > TEXT_BYTES_MAX {
-                return Err(invalid(&format!("{name} is longer than {TEXT_BYTES_MAX} bytes")));
+                return Err(invalid(name, &format!("is longer than {TEXT_BYTES_MAX} bytes")));
             }
         }
         if search.split_whitespace().count() > WORDS_MAX {
-            return Err(invalid(&format!("search has more than {WORDS_MAX} words")));
+            return Err(invalid("search", &format!("has more than {WORDS_MAX} words")));
         }
         let known_outcome = parse_outcome(outcome.trim());
         if known_outcome.is_none() && !outcome.is_empty() {
-            return Err(invalid("outcome must be ok, denied, refused, failed or unknown"));
+            return Err(invalid("outcome", "must be ok, denied, refused, failed or unknown"));
         }
         let first_key_at = |unix_ms: u64| Key { unix_us: unix_ms.saturating_mul(1_000), nonce: 0 };
         let mut end = first_key_at(if request.until_unix_ms == 0 { u64::MAX } else { request.until_unix_ms });
         if !page_token.is_empty() {
-            end = end.min(Key::parse(page_token).ok_or_else(|| invalid("page_token is not from this call"))?);
+            end = end
+                .min(Key::parse(page_token).ok_or_else(|| invalid("page_token", "is not from this call"))?);
         }
         let action = action.trim();
         Ok(Self {

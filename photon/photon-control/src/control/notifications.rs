@@ -25,6 +25,7 @@ use photon_join_proto::cloud::{AddChannelRequest, NotificationChannel};
 use photon_records::unix_ms;
 use photon_runtime::{
     Condition, Context, WholeFile,
+    advice::FixKind,
     errors::chain,
     feature_level::{FeatureGate, SECRET_ROTATION},
 };
@@ -110,7 +111,7 @@ impl Notifications {
 
     pub(crate) async fn add(&self, request: AddChannelRequest) -> Result<NotificationChannel, Status> {
         let name = request.name.clone();
-        let mut channel = Channel::new(request).map_err(Status::invalid_argument)?;
+        let mut channel = Channel::new(request)?;
         if channel.is_heartbeat() {
             self.gate.require("a heartbeat").await?;
             channel.activation = Some(self.activate_heartbeats().await.map_err(unavailable)?);
@@ -252,7 +253,9 @@ impl Notifications {
             notice.ok();
         } else {
             let problem = format!("notifications do not reach {}", reasons.join(", "));
-            notice.warn(problem, "repair the receiver and run `photon notify test`, or remove the channel");
+            let fix = FixKind::TestChannel.fix();
+            let advice = format!("repair the receiver and run `{fix}`, or remove the channel");
+            notice.warn_with_fix(problem, advice, fix);
         }
     }
 

@@ -6,7 +6,7 @@ mod lost;
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream::BoxStream};
-use photon_runtime::{Action, errors::chain};
+use photon_runtime::{Action, advice::invalid_field, errors::chain};
 use plasmavmc_proto::v1::{
     ArchivedDisk, FindDisksRequest, FindDisksResponse, ImportDisk, ReadDisksRequest, ReadDisksResponse,
     RestoreDisksRequest, RestoreOutcome, RestoreSpec, disk_archives_server::DiskArchives,
@@ -108,7 +108,7 @@ impl DiskArchives for Api {
         let author = Caller::admit_operator(&request, Action::Admin)?.author();
         let mut messages = request.into_inner();
         let spec = next_message(&mut messages).await?.spec;
-        let spec = spec.ok_or_else(|| Status::invalid_argument("spec: the first message must have it"))?;
+        let spec = spec.ok_or_else(|| invalid_field("spec", "the first message must have it"))?;
         // The UEFI variables are one more.
         in_range("disks", spec.disks.len(), 0..=DISKS_MAX + 1).map_err(EditError::from)?;
         let outcome = if spec.description.is_empty() {

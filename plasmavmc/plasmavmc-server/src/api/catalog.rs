@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use metadata_store::Scan;
 use photon_projects::SYSTEM_PROJECT;
 use photon_records::{declarations::dry_run, read, scan_keys};
-use photon_runtime::Action;
+use photon_runtime::{Action, advice::not_found};
 use plasmavmc_proto::v1::{
     self, FetchImageRequest, ImageCatalog, ImageSpec, ListCatalogRequest, TransferUpdate,
     UpdateCatalogRequest, catalog_server::Catalog,
@@ -51,7 +51,7 @@ impl Catalog for Api {
             let names: Vec<String> = catalog::entries(&record).into_iter().map(|entry| entry.name).collect();
             let names = if names.is_empty() { "nothing".to_owned() } else { names.join(", ") };
             let name = quoted(&request.name);
-            return Err(Status::not_found(format!("there is no image {name}; the catalog has {names}")));
+            return Err(not_found("image", format!("there is no image {name}; the catalog has {names}")));
         };
         if !credentials.is_forwarded()
             && !dry_run::is_active()

@@ -2,6 +2,7 @@
 
 use futures::stream::{self, BoxStream};
 use lightningstor_sigv4::hex;
+use photon_runtime::advice::invalid_field;
 use plasmavmc_proto::v1::{
     CloseCopyRequest, CloseCopyResponse, ConfirmReplicaRequest, ConfirmReplicaResponse, OpenCopyRequest,
     OpenCopyResponse, OpenReplicaRequest, OpenReplicaResponse, ReceiveGuestRequest, ReceiveGuestResponse,
@@ -28,7 +29,7 @@ impl Api {
         sync_ids: Option<Vec<Uuid>>,
     ) -> Result<OpenReplicaResponse, Status> {
         if request.key.len() != KEY_BYTES {
-            return Err(Status::invalid_argument(format!("key: must be {KEY_BYTES} bytes long")));
+            return Err(invalid_field("key", format!("must be {KEY_BYTES} bytes long")));
         }
         let writer = Writer {
             volume: parse_id("volume_id", &request.volume_id)?,
@@ -110,7 +111,7 @@ impl replicas_server::Replicas for Api {
         Caller::admit_peer(&request)?;
         let OpenReplicaRequest { copy, sync_ids } = request.into_inner();
         if sync_ids.len() > SYNC_IDS_MAX {
-            return Err(Status::invalid_argument(format!("sync_ids: at most {SYNC_IDS_MAX} are allowed")));
+            return Err(invalid_field("sync_ids", format!("at most {SYNC_IDS_MAX} are allowed")));
         }
         let sync_ids = sync_ids.iter().map(|id| parse_id("sync_ids", id)).collect::<Result<_, _>>()?;
         self.export_replica(copy.unwrap_or_default(), Some(sync_ids)).await.map(Response::new)
@@ -131,5 +132,5 @@ impl replicas_server::Replicas for Api {
 }
 
 fn parse_id(field: &str, text: &str) -> Result<Uuid, Status> {
-    text.parse().map_err(|_no_id| Status::invalid_argument(format!("{field}: {text:?} is not a valid ID")))
+    text.parse().map_err(|_no_id| invalid_field(field, format!("{text:?} is not a valid ID")))
 }

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use photon_records::CommitError;
-use photon_runtime::errors::chain;
+use photon_runtime::{
+    advice::{ErrorDetail, Reason},
+    errors::chain,
+};
 use tonic::{Code, Status};
 
 use crate::{
@@ -53,10 +56,21 @@ impl From<EditError> for Status {
             EditError::VersionMismatch { .. } => Code::Aborted,
             EditError::Commit(error) => error.code(),
         };
-        let mut status = Self::new(code, chain(&error).to_string());
+        let mut status = detail(&error).status(code, chain(&error).to_string());
         // The EC2 API derives its own error code from the source.
         status.set_source(Arc::new(error));
         status
+    }
+}
+
+fn detail(error: &EditError) -> ErrorDetail {
+    match error {
+        EditError::Invalid(error) => error.detail(),
+        EditError::Missing { kind, .. } => ErrorDetail::for_missing(kind.display_name()),
+        EditError::NodeNotFound { .. } => ErrorDetail::for_missing("node"),
+        EditError::ClientTokenReused { .. } => ErrorDetail::for_field("client_token"),
+        EditError::VersionMismatch { .. } => ErrorDetail::for_field("expected_version"),
+        _ => ErrorDetail::default(),
     }
 }
 
@@ -69,7 +83,11 @@ impl From<ImageError> for Status {
 impl From<HypervisorError> for Status {
     fn from(error: HypervisorError) -> Self {
         let code = if error.is_permanent() { Code::FailedPrecondition } else { Code::Unavailable };
-        Self::new(code, chain(&error).to_string())
+        let detail = match error {
+            HypervisorError::NoAgent => ErrorDetail::default().with_reason(Reason::AgentNotResponding),
+            _ => ErrorDetail::default(),
+        };
+        detail.status(code, chain(&error).to_string())
     }
 }
 

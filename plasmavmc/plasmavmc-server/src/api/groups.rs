@@ -1,7 +1,7 @@
 //! API handlers for placement groups (affinity and anti-affinity).
 
 use photon_records::{Holder, Listed};
-use photon_runtime::{Action, MemberRole, Resource};
+use photon_runtime::{Action, MemberRole, Resource, advice::invalid_request};
 use plasmavmc_proto::v1::{
     CreateGroupRequest, DeleteGroupRequest, DeleteGroupResponse, Group, ListGroupChangesRequest,
     ListGroupChangesResponse, ListGroupsRequest, ListGroupsResponse, ResolvePortsRequest,
@@ -94,7 +94,7 @@ impl GroupReferences for Api {
         let SetGroupUserRequest { project, group_id, pool_id, pool_name, is_used } = request.get_ref();
         let user = Holder::new("fiberlb", "pool", pool_id, pool_name);
         user.admit(photon_runtime::principal(&request)?)?;
-        let id = group_id.parse().map_err(|_error| Status::invalid_argument("group_id is not an ID"))?;
+        let id = group_id.parse().map_err(|_error| invalid_request("group_id", "group_id is not an ID"))?;
         let users = match self.editor.get::<GroupRecord>(Kind::Group, project, id).await {
             Err(EditError::Missing { .. }) => return Ok(Response::new(SetGroupUserResponse::default())),
             result => result?.record.users,

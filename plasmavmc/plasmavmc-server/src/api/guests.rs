@@ -3,7 +3,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use metadata_store::Version;
-use photon_runtime::{Action, Resource, authorize, principal};
+use photon_runtime::{Action, Resource, advice::invalid_field, authorize, principal};
 use plasmavmc_proto::v1::{DescribeGuestRequest, DescribeGuestResponse, Guest, guests_server::Guests};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
@@ -39,7 +39,7 @@ impl Guests for Api {
     ) -> Result<Response<DescribeGuestResponse>, Status> {
         authorize(principal(&request)?, Action::Read, &Resource::Guests)?;
         let port = &request.get_ref().port_id;
-        let invalid_id = |_error| Status::invalid_argument(format!("port_id: {port:?} is not a valid ID"));
+        let invalid_id = |_error| invalid_field("port_id", format!("{port:?} is not a valid ID"));
         let port: Uuid = port.parse().map_err(invalid_id)?;
         // A process without a node runs no guests.
         let Some(reconciler) = &self.reconciler else {

@@ -11,7 +11,7 @@ use futures::{
     future::ready,
     stream::{self, BoxStream},
 };
-use photon_runtime::{Action, errors::chain};
+use photon_runtime::{Action, advice::invalid_field, errors::chain};
 use plasmavmc_proto::v1::{ImportDisksRequest, ImportDisksResponse, ImportSpec, imports_server::Imports};
 use tokio::{runtime::Handle, time::timeout};
 use tokio_util::sync::CancellationToken;
@@ -65,8 +65,8 @@ impl Imports for Api {
         let mut messages = request.into_inner().boxed();
         let first = next_message(&mut messages).await?;
         let spec = first.spec.filter(|_| first.data.is_empty());
-        let spec = spec
-            .ok_or_else(|| Status::invalid_argument("spec: the first message must have it, and no data"))?;
+        let spec =
+            spec.ok_or_else(|| invalid_field("spec", "the first message must have it, and no data"))?;
         self.run_import(&caller, credentials, spec, messages).boxed().await.map(Response::new)
     }
 }
@@ -231,7 +231,7 @@ impl Import {
         loop {
             let ImportDisksRequest { disk, offset, data, is_last, .. } = next_message(&mut messages).await?;
             if !data.is_empty() {
-                let unknown = || Status::invalid_argument(format!("disk: the import has no disk {disk}"));
+                let unknown = || invalid_field("disk", format!("the import has no disk {disk}"));
                 let upload = uploads.get_mut(disk as usize).ok_or_else(unknown)?;
                 upload.write(offset, &data, &mut upload_allowance).await?;
             }

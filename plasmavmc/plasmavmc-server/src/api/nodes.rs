@@ -1,7 +1,7 @@
 //! API handlers for compute nodes and their orphaned volumes.
 
 use photon_records::read;
-use photon_runtime::Action;
+use photon_runtime::{Action, advice::invalid_field};
 use plasmavmc_proto::v1::{
     AdoptVolumeRequest, CordonMachineRequest, CordonMachineResponse, DiscardVolumeRequest,
     DiscardVolumeResponse, ListMachinesRequest, ListMachinesResponse, ListOrphanVolumesRequest,
@@ -141,7 +141,5 @@ impl Api {
 }
 
 fn volume_id(text: &str) -> Result<Uuid, Status> {
-    text.parse().map_err(|_malformed| {
-        Status::invalid_argument("id: expected a volume ID; see: photon vm orphan list")
-    })
+    text.parse().map_err(|_malformed| invalid_field("id", "expected a volume ID; see: photon vm orphan list"))
 }

@@ -7,6 +7,7 @@ use std::{error::Error as _, time::Duration};
 
 use photon_runtime::{
     ClientTls, Context, Token,
+    advice::reworded,
     client::{BearerToken, ClientError},
     errors::chain,
 };
@@ -153,7 +154,7 @@ impl Peer {
                 let reason = self.credentials.explain(status);
                 Status::unavailable(format!("node {} does not answer: {reason}", self.node))
             }
-            None => Status::new(status.code(), status.message()),
+            None => reworded(status, status.message()),
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use photon_runtime::{Action, Resource};
+use photon_runtime::{Action, Resource, advice::invalid_field};
 use photon_usage::{Archive, History, Window, unix_s};
 use plasmavmc_proto::v1::{
     self, GetInstanceUsageRequest, GetNodeUsageRequest, ListInstanceUsageRequest, ListInstanceUsageResponse,
@@ -94,7 +94,7 @@ impl Usage for Api {
         Caller::admit_operator(&request, Action::Read)?;
         let GetNodeUsageRequest { node, range } = request.into_inner();
         if node.is_empty() {
-            return Err(Status::invalid_argument("node: expected the name of a node"));
+            return Err(invalid_field("node", "expected the name of a node"));
         }
         let query = HistoryQuery::new(Archive::NODE, range)?;
         let observation = self.guests.observe().await.map_err(EditError::from)?;

@@ -2,9 +2,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use lightningstor_client::{Account, S3, Trusted};
+use lightningstor_client::{Account, OpenError, S3, Trusted};
 use metadata_store::{Commit, MetadataStore as _, Write, encode};
-use photon_runtime::{SealingKeys, errors::chain};
+use photon_runtime::{
+    SealingKeys,
+    advice::{invalid_field, invalid_request},
+    errors::chain,
+};
 use tokio::sync::Notify;
 use tonic::{Code, Status};
 
@@ -78,9 +82,10 @@ impl Targets {
         let name = spec::validate_host_name(name).map_err(EditError::from)?;
         let existing = self.all().await?;
         if name == LOCAL || (existing.len() >= TARGETS_MAX && !existing.contains_key(&name)) {
-            return Err(Status::invalid_argument(format!(
-                "name: at most {TARGETS_MAX} targets are accepted, and {LOCAL} is taken"
-            )));
+            return Err(invalid_field(
+                "name",
+                format!("at most {TARGETS_MAX} targets are accepted, and {LOCAL} is taken"),
+            ));
         }
         let key = format!("{}{name}", keys::BACKUP_TARGETS);
         record.sealed_secret_key =
@@ -129,7 +134,10 @@ fn connect(record: TargetRecord, secret: &str) -> Result<Repository, Status> {
     let account =
         Account { endpoint, region, access_key, secret_key: secret.to_owned(), session_token: None };
     let trust_roots = if ca_pem.is_empty() { Trusted::System } else { Trusted::Pem(ca_pem) };
-    let s3 = S3::new(account, &trust_roots);
+    let s3 = S3::new(account, &trust_roots).map_err(|error| {
+        let field = if matches!(error, OpenError::Address(_)) { "endpoint" } else { "ca_pem" };
+        invalid_request(field, error.to_string())
+    })?;
     let prefix = prefix.split('/').filter(|part| !part.is_empty()).flat_map(|part| [part, "/"]).collect();
-    Ok(Repository { s3: s3.map_err(|error| Status::invalid_argument(error.to_string()))?, bucket, prefix })
+    Ok(Repository { s3, bucket, prefix })
 }

@@ -2,6 +2,7 @@
 
 use photon_checks::ResourceProblem;
 use photon_records::Stored;
+use photon_runtime::advice::FixKind;
 
 use super::{ports::Ports, records::name_or_id};
 use crate::{
@@ -28,32 +29,37 @@ pub(super) fn failure(
     let node = &record.machine;
     let should_run = record.power == Power::Running;
     let mut causes = Vec::new();
-    let (state, fix) = match report {
+    let mut fix = None;
+    let (state, advice) = match report {
         Some(GuestRecord { state: GuestState::Failed, reason, is_unresponsive: false, .. }) => {
             causes.extend(ports.missing(instance).into_iter().map(missing_port_reference));
-            let fix = format!("remove the cause or restore the instance, then: photon vm start {name}");
-            (format!("has failed: {reason}"), fix)
+            let start = fix.insert(FixKind::StartInstance.fix().with("instance", &name));
+            (
+                format!("has failed: {reason}"),
+                format!("remove the cause or restore the instance, then: {start}"),
+            )
         }
         _ if is_node_dead && should_run => {
             causes.push(format!("node/{node}"));
-            let fix = format!("unless it fails over, an operator must start the node: photon vm show {name}");
-            (format!("is on node {node}, which is down"), fix)
+            let advice =
+                format!("unless it fails over, an operator must start the node: photon vm show {name}");
+            (format!("is on node {node}, which is down"), advice)
         }
         Some(GuestRecord { is_unresponsive: true, reason, .. }) => {
             // The reason may end with a fix of its own.
             let reason = reason.split(';').next().unwrap_or_default();
-            let verb = if record.power == Power::Off { "stop" } else { "restart" };
-            (format!("hangs: {reason}"), format!("photon vm {verb} {name} --now"))
+            let kind = if record.power == Power::Off { FixKind::ForceStop } else { FixKind::ForceRestart };
+            (format!("hangs: {reason}"), fix.insert(kind.fix().with("instance", &name)).to_string())
         }
         Some(GuestRecord { reason, .. }) if should_run && reason == IO_ERROR => {
-            let fix =
+            let advice =
                 format!("an operator must free space on node {node}; then check: photon vm show {name}");
-            (format!("is paused: {reason}"), fix)
+            (format!("is paused: {reason}"), advice)
         }
         _ => return None,
     };
     let message = format!("instance {name} {state}");
-    let mut problem = ResourceProblem::new("instance-failed", project, &name, message, fix);
+    let mut problem = ResourceProblem::new("instance-failed", project, &name, message, advice).with_fix(fix);
     problem.references = ports.references(instance);
     problem.causes = causes;
     Some(problem)
@@ -80,8 +86,10 @@ pub(super) fn broken_reference(instance: &Stored<InstanceRecord>, ports: &Ports)
     let name = name_or_id(&instance.record.name, instance.id);
     let subject = format!("instance {name}");
     let message = format!("port {port} of instance {name} has been deleted, so the instance cannot start");
-    let fix = format!("photon vm network detach {name} {mac}");
-    let mut problem = ResourceProblem::new("broken-reference", &instance.project, &subject, message, fix);
+    let fix = FixKind::DetachInterface.fix().with("instance", &name).with("mac", mac);
+    let mut problem =
+        ResourceProblem::new("broken-reference", &instance.project, &subject, message, fix.to_string())
+            .with_fix(fix);
     for nic in missing {
         problem.references.extend([nic.port.to_string(), missing_port_reference(nic)]);
     }

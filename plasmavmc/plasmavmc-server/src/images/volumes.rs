@@ -4,6 +4,7 @@
 
 use std::{fs::File, os::unix::fs::FileExt as _};
 
+use photon_runtime::advice::invalid_field;
 use plasmavmc_proto::v1::ImportDisk;
 use tonic::Status;
 
@@ -45,10 +46,13 @@ impl DiskUpload {
         let is_in_place =
             if self.spec.is_image { offset == self.spool_bytes } else { end <= self.spec.size_bytes };
         if !is_in_place || data.len() > CHUNK_BYTES {
-            return Err(Status::invalid_argument(format!(
-                "data: {length} bytes at offset {offset} are not accepted; accepted: at most 1 MiB, inside the \
+            return Err(invalid_field(
+                "data",
+                format!(
+                    "{length} bytes at offset {offset} are not accepted; accepted: at most 1 MiB, inside the \
                  disk or continuing the image"
-            )));
+                ),
+            ));
         }
         *allowance = allowance.checked_sub(length).ok_or_else(|| to_status(ImageError::OverQuota))?;
         available_bytes(&self.spool).map_err(to_status)?;

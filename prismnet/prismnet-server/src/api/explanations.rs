@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use metadata_store::MetadataStore as _;
-use photon_runtime::Action;
+use photon_runtime::{Action, advice::Fix};
 use prismnet_proto::v1::{
     self, ListFlowsRequest, ListFlowsResponse, TraceRequest, TraceResponse, WhyRequest, WhyResponse,
     explanations_server::Explanations,
@@ -121,6 +121,10 @@ pub(super) fn parse_traffic(protocol: u32, port: u32) -> Result<Traffic, Invalid
     }
 }
 
+pub(super) fn fix_to_proto(fix: Fix) -> v1::Fix {
+    v1::Fix { kind: fix.kind, arguments: fix.arguments }
+}
+
 fn why_response(diagnosis: Diagnosis) -> WhyResponse {
     let outcome = match diagnosis.outcome {
         Outcome::Reached => v1::Outcome::Reached,
@@ -134,8 +138,9 @@ fn why_response(diagnosis: Diagnosis) -> WhyResponse {
     };
     WhyResponse {
         outcome: outcome.into(),
+        remedy: diagnosis.remedy(),
         message: diagnosis.message,
-        remedy: diagnosis.remedy,
+        fix: diagnosis.fix.map(fix_to_proto),
         steps: diagnosis.steps.into_iter().map(step_to_proto).collect(),
         from_address,
         to_address,

@@ -7,10 +7,12 @@ use std::{net::IpAddr, time::Duration};
 
 use metadata_store::Version;
 use photon_records::read;
+use photon_runtime::advice::Fix;
 use prismnet_proto::v1::{MemberQuery, ResolvedMember};
 use tonic::{Code, Status};
 use uuid::Uuid;
 
+use super::explanations::fix_to_proto;
 use super::{Api, Caller, ResourceRef, explanations::parse_traffic};
 use crate::{
     access::Access,
@@ -34,6 +36,13 @@ pub(super) fn placeholder_address(port: Uuid) -> IpAddr {
     IpAddr::from([198, 18, high, low])
 }
 
+/// What to do about a member's network if the nodes are not attached to it yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Attachment {
+    Create,
+    Skip,
+}
+
 impl Api {
     /// Waits up to [`APPLY_TIMEOUT`] for the nodes to apply a change.
     pub(super) async fn wait_until_applied(&self, version: Version) {
@@ -45,6 +54,7 @@ impl Api {
         &self,
         caller: &Caller,
         queries: &[MemberQuery],
+        attachment: Attachment,
     ) -> Result<Vec<ResolvedMember>, Status> {
         spec::validate_len("members", queries, QUERIES_MAX).map_err(EditError::from)?;
         let view = match queries.iter().any(|query| query.protocol != 0) {
@@ -61,16 +71,14 @@ impl Api {
         }
         let mut members = Vec::new();
         for query in queries {
-            members.push(match self.resolve(caller, query, &access).await {
+            members.push(match self.resolve(caller, query, &access, attachment).await {
                 Ok(member) => {
                     match view.as_ref().zip(parse_traffic(query.protocol, query.protocol_port).ok()) {
-                        Some((view, traffic)) => ResolvedMember {
-                            blocked_by: self
-                                .blocking_reason(view, caller.project(), &member, traffic)
-                                .await?
-                                .unwrap_or_default(),
-                            ..member
-                        },
+                        Some((view, traffic)) => {
+                            let blocker = self.find_blocker(view, caller.project(), &member, traffic).await?;
+                            let (blocked_by, fix) = blocker.unwrap_or_default();
+                            ResolvedMember { blocked_by, fix: fix.map(fix_to_proto), ..member }
+                        }
                         None => member,
                     }
                 }
@@ -93,10 +101,11 @@ impl Api {
         caller: &Caller,
         query: &MemberQuery,
         access: &Access,
+        attachment: Attachment,
     ) -> Result<ResolvedMember, Status> {
         if !query.port.is_empty() {
             let port_ref = self.find(caller, "", Kind::Port, &query.port).await?;
-            return self.resolve_port(&port_ref, caller, query.address.parse().ok()).await;
+            return self.resolve_port(&port_ref, caller, query.address.parse().ok(), attachment).await;
         }
         let address = spec::parse_address("address", &query.address).map_err(EditError::from)?;
         if query.subnet.is_empty() {
@@ -115,14 +124,14 @@ impl Api {
             return self.resolve_external(caller, address, &Access::default()).await;
         }
         if !network.record.is_open() {
-            return self.resolve_in_overlay(caller, &network, subnet.id, address).await;
+            return self.resolve_in_overlay(caller, &network, subnet.id, address, attachment).await;
         }
         let visible_owner =
             self.address_owner(subnet.id, address).await?.filter(|owner| caller.sees(&owner.project));
         let OwnerRecord { project, id } = visible_owner.ok_or_else(|| {
             Status::invalid_argument(format!("no port of the project has {address} in that shared network"))
         })?;
-        self.resolve_port(&ResourceRef { project, id }, caller, Some(address)).await
+        self.resolve_port(&ResourceRef { project, id }, caller, Some(address), attachment).await
     }
 
     /// Resolves a port to its `preferred` address if it has it, and otherwise to its first address, IPv4
@@ -132,6 +141,7 @@ impl Api {
         port_ref: &ResourceRef,
         caller: &Caller,
         preferred: Option<IpAddr>,
+        attachment: Attachment,
     ) -> Result<ResolvedMember, Status> {
         let port = self.editor.object::<PortRecord>(Kind::Port, &port_ref.project, port_ref.id).await?.record;
         let fixed_ip = port
@@ -145,7 +155,8 @@ impl Api {
             Some(_) => fixed_ip.filter(|fixed_ip| fixed_ip.address.is_ipv4()).unwrap_or(&placeholder),
             None => fixed_ip.ok_or_else(|| Status::invalid_argument("the port has no address"))?,
         };
-        let member = self.resolve_in_overlay(caller, &network, fixed_ip.subnet, fixed_ip.address).await?;
+        let member =
+            self.resolve_in_overlay(caller, &network, fixed_ip.subnet, fixed_ip.address, attachment).await?;
         Ok(ResolvedMember { port_id: port_ref.id.to_string(), name: port.name, ..member })
     }
 
@@ -186,20 +197,21 @@ impl Api {
         Ok(entry.map(|(_, owner)| owner))
     }
 
-    /// Resolves an address in an overlay network, first attaching the hosts to the network if needed.
+    /// Resolves an address in an overlay network.
     async fn resolve_in_overlay(
         &self,
         caller: &Caller,
         network: &Stored<NetworkRecord>,
         subnet: Uuid,
         address: IpAddr,
+        attachment: Attachment,
     ) -> Result<ResolvedMember, Status> {
         if address.is_ipv6() || !photon_addresses::link::is_routable(address) {
             return Err(Status::invalid_argument(format!(
                 "nodes reach guests only at routable IPv4 addresses, and not at {address}"
             )));
         }
-        if !network.record.has_hosts {
+        if !network.record.has_hosts && attachment == Attachment::Create {
             let ((), version) =
                 self.editor.edit(&network.project, &caller.author(), &AttachHosts(network.id)).await?;
             self.wait_until_applied(version).await;
@@ -214,14 +226,14 @@ impl Api {
         })
     }
 
-    /// If traffic from the nodes to a member is blocked, returns the cause and the command that fixes it.
-    pub(super) async fn blocking_reason(
+    /// If traffic from the nodes to a member is blocked, returns a message with the cause, and its fix.
+    pub(super) async fn find_blocker(
         &self,
         view: &TenantView,
         project: &str,
         member: &ResolvedMember,
         traffic: Traffic,
-    ) -> Result<Option<String>, EditError> {
+    ) -> Result<Option<(String, Option<Fix>)>, EditError> {
         let Some((subnet, address)) = member.subnet_id.parse().ok().zip(member.address.parse().ok()) else {
             return Ok(None);
         };
@@ -235,21 +247,13 @@ impl Api {
             .ok();
         Ok(diagnosis.filter(|diagnosis| diagnosis.outcome == Outcome::Stopped).and_then(|diagnosis| {
             let cause = &diagnosis.steps.last()?.message;
-            Some(if diagnosis.remedy.is_empty() {
-                cause.clone()
-            } else {
-                let args: Vec<_> = diagnosis.remedy.iter().map(|arg| shell_quote(arg)).collect();
-                let project = self.projects.name(project);
-                format!("{cause}; to change that: photon net {} --project {project}", args.join(" "))
-            })
+            let message = match &diagnosis.fix {
+                Some(fix) => {
+                    format!("{cause}; to change that: {fix} --project {}", self.projects.name(project))
+                }
+                None => cause.clone(),
+            };
+            Some((message, diagnosis.fix))
         }))
     }
-}
-
-fn shell_quote(arg: &str) -> String {
-    let is_plain = |character: char| character.is_ascii_alphanumeric() || "-_.:/".contains(character);
-    if !arg.is_empty() && arg.chars().all(is_plain) {
-        return arg.to_owned();
-    }
-    format!("'{}'", arg.replace('\'', r"'\''"))
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, convert::Infallible, future::pending, sync::Arc
 use futures::future::{join_all, try_join_all};
 use metadata_store::{Commit, MetadataStore as _, StoreError, Version, Write, encode};
 use photon_records::{Machine as _, Progress, read, unix_ms};
-use photon_runtime::Action;
+use photon_runtime::{Action, advice::not_found};
 use prismnet_proto::v1::{
     AwaitVersionRequest, AwaitVersionResponse, DroppedPackets, HearMachineRequest, HearMachineResponse,
     ListMachinesRequest, ListMachinesResponse, Machine, RemoveMachineRequest, RemoveMachineResponse,
@@ -148,7 +148,7 @@ impl Machines for Api {
             && store.get(&keys::balancers(&name), Version::ABSENT).await.map_err(EditError::from)?.is_none()
             && store.get(&keys::host(&name), Version::ABSENT).await.map_err(EditError::from)?.is_none()
         {
-            return Err(Status::not_found(format!("there is no node {}", quoted(&name))));
+            return Err(not_found("node", format!("there is no node {}", quoted(&name))));
         }
         let mut commit =
             status.as_ref().map(|status| Commit::delete(&key, status.version)).unwrap_or_default();

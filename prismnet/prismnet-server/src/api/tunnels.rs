@@ -8,6 +8,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use parking_lot::Mutex;
+use photon_runtime::advice::{ErrorDetail, Fix, invalid_field};
 use prismnet_proto::v1::{OpenTunnelRequest, OpenTunnelResponse, ResolvedMember};
 use socket2::SockRef;
 use tokio::{
@@ -18,7 +19,7 @@ use tokio::{
 };
 use tonic::{Status, Streaming};
 
-use super::{Api, Caller, members::placeholder_address};
+use super::{Api, Caller, members::Attachment, members::placeholder_address};
 use crate::{metadata::keys::Kind, why::Traffic};
 
 const PER_PROJECT_MAX: usize = 256;
@@ -49,14 +50,14 @@ impl Api {
         let first = requests.message().await?.unwrap_or_default();
         let port_ref = self.find(caller, &first.project, Kind::Port, &first.port).await?;
         let port = u16::try_from(first.protocol_port).ok().filter(|port| *port > 0);
-        let port = port.ok_or_else(|| Status::invalid_argument("protocol_port: 1 to 65535 is accepted"))?;
+        let port = port.ok_or_else(|| invalid_field("protocol_port", "1 to 65535 is accepted"))?;
         if self.data_plane.is_none() {
             return Err(Status::failed_precondition(
                 "this PrismNET process has no [node], and so reaches no guest",
             ));
         }
         let permit = self.tunnels.admit(&port_ref.project)?;
-        let target = self.resolve_port(&port_ref, caller, None).await?;
+        let target = self.resolve_port(&port_ref, caller, None, Attachment::Create).await?;
         if target.address == placeholder_address(port_ref.id).to_string() {
             return Err(Status::unavailable("the guest has no IPv4 address from its LAN's DHCP server yet"));
         }
@@ -64,11 +65,14 @@ impl Api {
             Ok(stream) => stream.into_split(),
             Err(error) => {
                 let view = self.tenant_view(caller, port_ref.project.clone()).await?;
-                let blocking_reason =
-                    self.blocking_reason(&view, &port_ref.project, &target, Traffic::Tcp(port)).await?;
+                let blocker =
+                    self.find_blocker(&view, &port_ref.project, &target, Traffic::Tcp(port)).await?;
                 let no_response =
                     || Status::unavailable(format!("{}:{port} does not answer: {error}", target.address));
-                return Err(blocking_reason.map_or_else(no_response, Status::failed_precondition));
+                let blocked = |(message, fix): (String, Option<Fix>)| {
+                    ErrorDetail::default().with_fix(fix).status(tonic::Code::FailedPrecondition, message)
+                };
+                return Err(blocker.map_or_else(no_response, blocked));
             }
         };
         // This future completes only if the caller disconnects, because the guest may still reply after the

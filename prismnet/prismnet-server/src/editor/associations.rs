@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, net::IpAddr};
 
 use ipnet::IpNet;
 use metadata_store::Version;
+use photon_runtime::advice::FixKind;
 use prismnet_proto::v1::FloatingIpSpec;
 use uuid::Uuid;
 
@@ -99,7 +100,10 @@ impl Transaction<'_, '_> {
                 "a port in a subnet that one of the project's routers connects with the external network {}; connect it first",
                 name_or_id(&network.record.name, network.id)
             );
-            return Err(InvalidField::new("port", name_or_id(&port_record.name, port), accepted).into());
+            let error = InvalidField::new("port", name_or_id(&port_record.name, port), accepted);
+            let fix =
+                FixKind::CreateGateway.fix().with("network", name_or_id(&network.record.name, network.id));
+            return Err(error.with_fix(fix).into());
         };
         self.guard(Kind::Router, router);
         Ok(TargetRecord { port, address: fixed_ip.address, router: router.id })

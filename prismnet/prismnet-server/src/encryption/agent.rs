@@ -5,7 +5,7 @@ use std::{future::pending, net::IpAddr, path::Path, sync::Arc, time::Duration};
 use metadata_store::{Cache, CacheLimits, Commit, MetadataStore as _, StoreError, Version, Write, encode};
 use nix::net::if_::if_nametoindex;
 use photon_records::DesiredState as _;
-use photon_runtime::{Condition, Context, StartError, Takeover, errors::chain, next_tick};
+use photon_runtime::{Condition, Context, StartError, Takeover, advice::FixKind, errors::chain, next_tick};
 use tokio::{
     sync::watch,
     time::{Instant, sleep_until, timeout},
@@ -190,7 +190,8 @@ impl Agent {
             self.notice.warn(format!("encryption fails on {}: {error}", self.name), show);
         } else if config.mode != Mode::On && !self.plans.borrow().peers.is_empty() {
             let problem = "guest traffic between nodes is not encrypted, so the LAN must be trusted";
-            self.notice.warn(problem, "photon net encryption enable");
+            let fix = FixKind::EnableEncryption.fix();
+            self.notice.warn_with_fix(problem, fix.to_string(), fix);
         } else if is_overdue && let Some(peer) = self.missing_peer(config) {
             self.notice.warn(format!("no WireGuard handshake with {peer} on UDP port {}", config.port), show);
         } else {

@@ -2,7 +2,7 @@
 
 use metadata_store::{Commit, MetadataStore as _, Scan, encode};
 use photon_projects::tenancy::{Caller, Networking};
-use photon_runtime::{Action, feature_level::FeatureGate};
+use photon_runtime::{Action, advice::invalid_field, feature_level::FeatureGate};
 use prismnet_proto::v1::{
     EncryptionMode, EncryptionStatus, GetEncryptionRequest, NodeEncryption, SetEncryptionRequest,
     encryption_server::{Encryption, EncryptionServer},
@@ -58,10 +58,9 @@ impl EncryptionApi {
     }
 
     pub(super) async fn set(&self, request: SetEncryptionRequest) -> Result<(), Status> {
-        let enabled =
-            request.enabled.ok_or_else(|| Status::invalid_argument("enabled: true or false is required"))?;
+        let enabled = request.enabled.ok_or_else(|| invalid_field("enabled", "true or false is required"))?;
         let port = u16::try_from(request.port).map_err(|_range| {
-            Status::invalid_argument(format!("port: {} is not accepted; accepted: 1 to 65535", request.port))
+            invalid_field("port", format!("{} is not accepted; accepted: 1 to 65535", request.port))
         })?;
         let Cluster { setting: current, setting_version, .. } = self.cluster().await?;
         let port = if port == 0 { current.port } else { port };

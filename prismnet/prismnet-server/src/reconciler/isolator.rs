@@ -7,7 +7,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use photon_runtime::Condition;
+use photon_runtime::{
+    Condition,
+    advice::{Fix, FixKind},
+};
 use prismnet_ebpf::{Account, Isolation, PortKind, PortPolicy};
 use prismnet_fabric::{
     Fabric, Group,
@@ -39,7 +42,7 @@ pub(super) struct Isolator {
     /// Warns the operator of open nodes or storage servers, and of a default route beside the uplink.
     notice: Condition,
     /// The problem and its fix, for `notice`.
-    warning: Option<(String, String)>,
+    warning: Option<(String, String, Fix)>,
     uplink: UplinkMemory,
     /// Warns of projects that still have the limits of version 0.2.
     budget_notice: Condition,
@@ -106,7 +109,9 @@ impl Isolator {
             self.ledger.set_budgets(budgets);
         }
         match &self.warning {
-            Some((problem, fix)) if !plan.fabric.networks.is_empty() => self.notice.warn(problem, fix),
+            Some((problem, advice, fix)) if !plan.fabric.networks.is_empty() => {
+                self.notice.warn_with_fix(problem, advice, fix.clone());
+            }
             _ => self.notice.ok(),
         }
     }
@@ -176,15 +181,16 @@ impl Isolator {
         let mut budgets = plan.budgets.clone();
         let mut fix = None;
         for project in projects.into_iter().filter(|project| policy.is_legacy(project)) {
-            let options = budgets.edit().entry(project.to_string()).or_default().fill_legacy_limits();
-            if fix.is_none() && !options.is_empty() && policy.legacy_projects.is_some() {
-                fix = Some(format!("photon project limit {project} {}", options.join(" ")));
+            let limits = budgets.edit().entry(project.to_string()).or_default().fill_legacy_limits();
+            if fix.is_none() && policy.legacy_projects.is_some() {
+                fix = limits.map(|limits| limits.with("project", project));
             }
         }
         match fix {
-            Some(fix) => self
-                .budget_notice
-                .warn("a project from before the upgrade can use all of a node's connections", fix),
+            Some(fix) => {
+                let problem = "a project from before the upgrade can use all of a node's connections";
+                self.budget_notice.warn_with_fix(problem, fix.to_string(), fix);
+            }
             None => self.budget_notice.ok(),
         }
         budgets
@@ -246,16 +252,20 @@ impl Isolator {
     }
 }
 
-/// Returns the most serious problem of node access, with its fix.
-fn warning(node: &str, state: &AccessState, access: &Access) -> Option<(String, String)> {
-    let close = "photon net access close".to_owned();
+/// Returns the most serious problem of node access, with the advice and its fix.
+fn warning(node: &str, state: &AccessState, access: &Access) -> Option<(String, String, Fix)> {
+    let close = FixKind::CloseNodeAccess.fix();
     if !state.policy.is_closed {
-        return Some(("guests can reach the nodes and their other networks".to_owned(), close));
+        return Some((
+            "guests can reach the nodes and their other networks".to_owned(),
+            close.to_string(),
+            close,
+        ));
     }
     if let Some(server) = state.storage_servers().into_iter().find(|server| !access.is_closed(*server, true))
     {
         let problem = format!("guests can reach storage servers with a node's address, such as {server}");
-        return Some((problem, close));
+        return Some((problem, close.to_string(), close));
     }
     let exposure = &state.hosts.get(node)?.links.as_ref()?.exposure;
     let interface = exposure.default_interfaces.first()?;
@@ -267,7 +277,8 @@ fn warning(node: &str, state: &AccessState, access: &Access) -> Option<(String, 
         "the default route of {node} uses {interface} instead of the uplink {uplink}; \
          the networks behind {interface} stay closed to guests"
     );
-    Some((problem, format!("repair {uplink}, or run: photon net access uplink {node} {interface}")))
+    let fix = FixKind::SetUplink.fix().with("node", node).with("device", interface);
+    Some((problem, format!("repair {uplink}, or run: {fix}"), fix))
 }
 
 /// A nonzero number that is the same after a restart, because flows refer to it. Tenants cannot choose

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use ipnet::IpNet;
+use photon_runtime::advice::FixKind;
 use prismnet_fabric::{Hop, Verdict, Vni, reserved::NAT_NETWORK};
 use uuid::Uuid;
 
@@ -37,7 +38,7 @@ impl TenantView {
         let vxlan_port = self.vxlan_port.unwrap_or(VXLAN_PORT);
         if exit == NAT_NETWORK && traffic == Traffic::Udp(vxlan_port) {
             let reason = format!("NAT does not forward UDP port {vxlan_port}, which the nodes' tunnels use");
-            return Some(Blocker::new(reason, &[]));
+            return Some(Blocker::new(reason, None));
         }
         let access = Access::new(&self.desired.access);
         let is_through_node = exit == NAT_NETWORK
@@ -54,10 +55,8 @@ impl TenantView {
             return None;
         }
         let reason = format!("{to} is closed to guests, and only an operator can open it");
-        Some(Blocker::new(
-            reason,
-            &["access", "allow", &to.to_string(), &traffic.to_cli_arg(to.is_ipv6()), "--for", project],
-        ))
+        let fix = FixKind::AllowDestination.fix().with("address", to).with("project", project);
+        Some(Blocker::new(reason, fix.with("traffic", traffic.to_cli_arg(to.is_ipv6()))))
     }
 
     /// The gateway in an external network that gets a port's packets for an address.

@@ -2,6 +2,9 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
+use photon_runtime::advice::{Fix, FixKind};
+use prismnet_proto::hosts::HOSTS;
 use uuid::Uuid;
 
 use super::{
@@ -14,13 +17,12 @@ use crate::metadata::records::BindingRecord;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Blocker {
     pub(super) reason: String,
-    /// The arguments of a `photon net` command that would fix the problem. Empty if no command applies.
-    pub(super) remedy: Vec<String>,
+    pub(super) fix: Option<Fix>,
 }
 
 impl Blocker {
-    pub(super) fn new(reason: impl Into<String>, remedy: &[&str]) -> Self {
-        Self { reason: reason.into(), remedy: remedy.iter().map(|&arg| arg.to_owned()).collect() }
+    pub(super) fn new(reason: impl Into<String>, fix: impl Into<Option<Fix>>) -> Self {
+        Self { reason: reason.into(), fix: fix.into() }
     }
 }
 
@@ -35,28 +37,28 @@ impl TenantView {
         let port = self.desired.port(id)?;
         let name = self.port_name(id);
         if is_system_port(port) {
-            return Some(Blocker::new(format!("port {name} belongs to a router or a floating IP"), &[]));
+            return Some(Blocker::new(format!("port {name} belongs to a router or a floating IP"), None));
         }
         if self.desired.networks.get(&port.network).is_some_and(|network| !network.is_enabled) {
             let network = self.network_name(port.network);
-            let remedy = ["update", network.as_str(), "--state", "on"];
-            let remedy = if self.is_visible(port.network) { &remedy[..] } else { &[] };
-            return Some(Blocker::new(format!("network {network} is disabled"), remedy));
+            let fix =
+                self.is_visible(port.network).then(|| FixKind::EnableNetwork.fix().with("network", &network));
+            return Some(Blocker::new(format!("network {network} is disabled"), fix));
         }
         if !port.is_enabled {
-            let remedy = ["port", "update", &name, "--state", "on"];
-            return Some(Blocker::new(format!("port {name} is disabled"), &remedy));
+            let fix = FixKind::EnablePort.fix().with("port", &name);
+            return Some(Blocker::new(format!("port {name} is disabled"), fix));
         }
         let is_on_lan = self.desired.networks.get(&port.network).is_some_and(|network| network.lan.is_some());
         let lacks_lease = is_on_lan && port.addresses.is_empty();
         let no_lease =
-            || Blocker::new(format!("the guest at port {name} has no address from its LAN yet"), &[]);
+            || Blocker::new(format!("the guest at port {name} has no address from its LAN yet"), None);
         match &port.binding {
             Some(binding) => self.node_blocker(id, &name, binding).or_else(|| lacks_lease.then(no_lease)),
             None if port.alias.is_some() => None,
             None => {
-                let remedy = ["plug", &name, "--namespace", "NAMESPACE"];
-                Some(Blocker::new(format!("port {name} is not attached"), &remedy))
+                let fix = FixKind::PlugPort.fix().with("port", &name);
+                Some(Blocker::new(format!("port {name} is not attached"), fix))
             }
         }
     }
@@ -77,7 +79,7 @@ impl TenantView {
                 format!("port {name} does not work on {node}: {}", failure.message)
             }
         };
-        Some(Blocker::new(reason, &["port", "show", name]))
+        Some(Blocker::new(reason, FixKind::ShowPort.fix().with("port", name)))
     }
 
     /// Explains that none of a port's rules allows the traffic. `peer` is the remote address as the port sees
@@ -93,21 +95,27 @@ impl TenantView {
         let mut groups = self.group_names(id);
         groups.sort_unstable();
         let Some(first) = groups.first() else {
-            let remedy = ["port", "update", &name, "--group", "GROUP"];
+            let fix = FixKind::SetSecurityGroup.fix().with("port", &name);
             let verb = if is_egress { "send" } else { "receive" };
             let reason = format!("port {name} is in no security group, so it can {verb} only replies");
-            return Blocker::new(reason, &remedy);
+            return Blocker::new(reason, fix);
         };
-        let option = if is_egress { "--to" } else { "--from" };
+        let kind = if is_egress { FixKind::AllowEgress } else { FixKind::AllowIngress };
         let group_names = match groups.len() {
             1 => format!("security group {first}"),
             _ => format!("security groups {}", groups.join(", ")),
         };
         let preposition = if is_egress { "to" } else { "from" };
-        let traffic_arg = traffic.to_cli_arg(peer.is_ipv6());
-        let peer = if super::hosts::is_host(peer) { "hosts".to_owned() } else { peer.to_string() };
+        let (protocol, port) = traffic.to_rule(peer.is_ipv6());
+        let fix = kind.fix().with("group", first).with("traffic", traffic.to_cli_arg(peer.is_ipv6()));
+        let fix = fix.with("protocol", protocol).with("port", port);
+        let (peer, prefix) = if super::hosts::is_host(peer) {
+            ("hosts".to_owned(), HOSTS.to_owned())
+        } else {
+            (peer.to_string(), IpNet::from(peer).to_string())
+        };
         let reason = format!("no rule of {group_names} allows {traffic} {preposition} {peer}");
-        Blocker::new(reason, &["group", "allow", first, &traffic_arg, option, &peer])
+        Blocker::new(reason, fix.with("peer", peer).with("prefix", prefix))
     }
 
     fn group_names(&self, id: Uuid) -> Vec<String> {

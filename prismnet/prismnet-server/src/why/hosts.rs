@@ -43,13 +43,13 @@ impl TenantView {
         let Some(fixed) = fixed else {
             return match self.node_address(id).filter(|_| requested_address.is_some()) {
                 Some(node) => self.diagnose_from_external(node, to, traffic),
-                None => Ok(labels.stopped(Blocker::new("nodes reach guests only by IPv4", &[]))),
+                None => Ok(labels.stopped(Blocker::new("nodes reach guests only by IPv4", None))),
             };
         };
         if self.desired.subnets.get(&fixed.subnet).is_some_and(|subnet| subnet.gateway.is_none()) {
             return Ok(labels.stopped(Blocker::new(
                 "its subnet has no gateway, so it has no route back to the nodes",
-                &[],
+                None,
             )));
         }
         let vni = self.desired.networks.get(&port.network).ok_or_else(|| port_not_found(id))?.vni;

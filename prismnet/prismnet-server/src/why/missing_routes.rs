@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc};
 
+use photon_runtime::advice::{Fix, FixKind};
 use prismnet_fabric::{Hop, SERVICES, Vni};
 use uuid::Uuid;
 
@@ -59,7 +60,7 @@ impl TenantView {
             let reason = format!(
                 "networks {source_network} and {destination_network} overlap, so no router can connect them"
             );
-            return Some(Blocker::new(reason, &["floating-ip", "create", "--port", &name]));
+            return Some(Blocker::new(reason, FixKind::CreateFloatingIp.fix().with("port", &name)));
         }
         let mut common_routers = self
             .routers(source.subnet.network)
@@ -71,45 +72,40 @@ impl TenantView {
                     let reason = format!(
                         "router {name}, which connects networks {source_network} and {destination_network}, is disabled"
                     );
-                    Blocker::new(reason, &["router", "update", &name, "--state", "on"])
+                    Blocker::new(reason, FixKind::EnableRouter.fix().with("router", &name))
                 }
                 true => {
                     let reason = format!(
                         "network {source_network} has a route to {} that bypasses router {name}",
                         to.1
                     );
-                    Blocker::new(reason, &["router", "show", &name])
+                    Blocker::new(reason, FixKind::ShowRouter.fix().with("router", &name))
                 }
             });
         }
         let reason =
             format!("no router connects network {source_network} with network {destination_network}");
-        Some(Blocker { reason, remedy: self.connect_command(&source, &destination) })
+        Some(Blocker::new(reason, self.connect_fix(&source, &destination)))
     }
 
-    /// Returns the command that connects two subnets. If both already have a router, the gateway addresses
+    /// Returns the fix that connects two subnets. If both already have a router, the gateway addresses
     /// are in use and an explicit port is required.
-    fn connect_command(&self, source: &SubnetRef<'_>, destination: &SubnetRef<'_>) -> Vec<String> {
+    fn connect_fix(&self, source: &SubnetRef<'_>, destination: &SubnetRef<'_>) -> Fix {
         let source_router = self.routers(source.subnet.network).next();
         let destination_router = self.routers(destination.subnet.network).next();
         let source_subnet = source.display_name();
         let destination_subnet = destination.display_name();
         let name = |(id, router): (Uuid, &Arc<RouterRecord>)| name_or_id(&router.name, id);
+        let connect = |kind: FixKind, router: String, subnet: &str| {
+            kind.fix().with("router", router).with("subnet", subnet)
+        };
         match (source_router.map(name), destination_router.map(name)) {
-            (Some(router), None) => to_args(&["router", "connect", &router, &destination_subnet]),
-            (None, Some(router)) => to_args(&["router", "connect", &router, &source_subnet]),
-            (Some(router), Some(_)) => {
-                to_args(&["router", "connect", &router, &destination_subnet, "--port", "PORT"])
+            (Some(router), None) => connect(FixKind::ConnectSubnet, router, &destination_subnet),
+            (None, Some(router)) => connect(FixKind::ConnectSubnet, router, &source_subnet),
+            (Some(router), Some(_)) => connect(FixKind::ConnectSubnetAtPort, router, &destination_subnet),
+            (None, None) => {
+                FixKind::CreateRouter.fix().with("first", source_subnet).with("second", destination_subnet)
             }
-            (None, None) => to_args(&[
-                "router",
-                "create",
-                "NAME",
-                "--subnet",
-                &source_subnet,
-                "--subnet",
-                &destination_subnet,
-            ]),
         }
     }
 
@@ -119,10 +115,10 @@ impl TenantView {
         let port = self.desired.port(sender)?;
         if SERVICES.contains(&to) {
             let reason = format!("{to} answers tcp:53, udp:53, tcp:80, tcp:9000 and pings, and nothing else");
-            return Some(Blocker::new(reason, &[]));
+            return Some(Blocker::new(reason, None));
         }
         if is_link_local(to) {
-            return Some(Blocker::new(format!("link-local addresses such as {to} are not reachable"), &[]));
+            return Some(Blocker::new(format!("link-local addresses such as {to} are not reachable"), None));
         }
         let is_in_sender_network =
             |subnet: &Arc<SubnetRecord>| subnet.network == port.network && subnet.cidr.contains(&to);
@@ -138,29 +134,23 @@ impl TenantView {
             Hop::Port(next) => {
                 let reason =
                     format!("the route to {prefix} has next hop {next}, but no active port has that address");
-                Blocker::new(reason, &["port", "list"])
+                Blocker::new(reason, FixKind::ListPorts.fix())
             }
             Hop::Outside { network, .. } => match self.is_gateway(*network, to) {
                 true => self.unassigned_address_blocker(self.network(*network)?.0, to),
                 false if to.is_ipv6() => {
-                    let router = self
-                        .routers(port.network)
-                        .next()
-                        .map_or_else(|| "ROUTER".to_owned(), |(id, router)| name_or_id(&router.name, id));
-                    let remedy = [
-                        "router",
-                        "update",
-                        &router,
-                        "--external",
-                        &self.network_name(self.network(*network)?.0),
-                    ];
-                    Blocker::new("no operator has allowed the subnet to be routed outside", &remedy)
+                    let router =
+                        self.routers(port.network).next().map(|(id, router)| name_or_id(&router.name, id));
+                    let external = self.network_name(self.network(*network)?.0);
+                    let fix =
+                        FixKind::SetGateway.fix().with_optional("router", router).with("network", external);
+                    Blocker::new("no operator has allowed the subnet to be routed outside", fix)
                 }
                 false => {
                     let name = self.port_name(sender);
                     let reason =
                         format!("port {name} has no floating IP, and no router provides source NAT for it");
-                    Blocker::new(reason, &["floating-ip", "create", "--port", &name])
+                    Blocker::new(reason, FixKind::CreateFloatingIp.fix().with("port", &name))
                 }
             },
         })
@@ -174,51 +164,52 @@ impl TenantView {
     fn unassigned_address_blocker(&self, id: Uuid, address: IpAddr) -> Blocker {
         let vni = self.desired.networks.get(&id).map(|network| network.vni);
         if vni.is_some_and(|vni| self.is_gateway(vni, address)) {
-            return Blocker::new(format!("{address} belongs to a router, which answers only pings"), &[]);
+            return Blocker::new(format!("{address} belongs to a router, which answers only pings"), None);
         }
         let name = self.network_name(id);
-        let remedy = ["port", "list", name.as_str()];
-        Blocker::new(format!("no port in network {name} has the address {address}"), &remedy)
+        let fix = FixKind::ListNetworkPorts.fix().with("network", &name);
+        Blocker::new(format!("no port in network {name} has the address {address}"), fix)
     }
 
     /// Explains why there is no route to an external network.
     fn external_route_blocker(&self, port: &PortRecord, probe: &Probe) -> Blocker {
         let network = self.network_name(port.network);
         let external = self.external_network_name();
-        let subnet = self
-            .subnet_of(port, probe.from)
-            .map_or_else(|| "SUBNET".to_owned(), |subnet_ref| subnet_ref.display_name());
+        let subnet = self.subnet_of(port, probe.from).map(|subnet_ref| subnet_ref.display_name());
         let Some((id, router)) = self.routers(port.network).next() else {
             let reason = format!("no router connects network {network} to {}", probe.to);
-            let remedy = ["router", "create", "NAME", "--subnet", &subnet, "--external", &external];
-            return Blocker::new(reason, &remedy);
+            let fix = FixKind::CreateGateway
+                .fix()
+                .with_optional("subnet", subnet)
+                .with_optional("network", external);
+            return Blocker::new(reason, fix);
         };
         let name = name_or_id(&router.name, id);
         if !router.is_enabled {
-            let remedy = ["router", "update", &name, "--state", "on"];
-            return Blocker::new(format!("router {name} is disabled"), &remedy);
+            let fix = FixKind::EnableRouter.fix().with("router", &name);
+            return Blocker::new(format!("router {name} is disabled"), fix);
         }
         match &router.outside {
             None => {
-                let remedy = ["router", "update", &name, "--external", &external];
-                Blocker::new(format!("router {name} has no external gateway"), &remedy)
+                let fix = FixKind::SetGateway.fix().with("router", &name).with_optional("network", external);
+                Blocker::new(format!("router {name} has no external gateway"), fix)
             }
             Some(outside) => {
                 let external = self.network_name(outside.network);
                 let family = if probe.to.is_ipv6() { "IPv6" } else { "IPv4" };
                 let reason =
                     format!("router {name} has its gateway in network {external}, which has no {family}");
-                Blocker::new(reason, &["subnet", "create", &external, "CIDR"])
+                Blocker::new(reason, FixKind::CreateSubnet.fix().with("network", external))
             }
         }
     }
 
-    /// Returns the name of the only external network, or a placeholder.
-    fn external_network_name(&self) -> String {
+    /// Returns the name of the external network, if there is exactly one.
+    fn external_network_name(&self) -> Option<String> {
         let mut external = self.desired.networks.iter().filter(|(_, network)| network.is_external);
         match (external.next(), external.next()) {
-            (Some((id, network)), None) => name_or_id(&network.name, *id),
-            _ => "NETWORK".to_owned(),
+            (Some((id, network)), None) => Some(name_or_id(&network.name, *id)),
+            _ => None,
         }
     }
 
@@ -233,7 +224,7 @@ impl TenantView {
         let name = name_or_id(&record.name, network);
         let reason =
             format!("external network {name} has no uplink, because it was created without --physical");
-        Some(Blocker::new(reason, &[]))
+        Some(Blocker::new(reason, None))
     }
 }
 
@@ -242,8 +233,4 @@ fn is_link_local(address: IpAddr) -> bool {
         IpAddr::V4(address) => address.is_link_local(),
         IpAddr::V6(address) => address.is_unicast_link_local(),
     }
-}
-
-fn to_args(args: &[&str]) -> Vec<String> {
-    args.iter().map(|&arg| arg.to_owned()).collect()
 }

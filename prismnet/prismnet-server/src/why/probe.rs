@@ -66,6 +66,17 @@ impl Traffic {
             Self::Ping => "icmp:8".to_owned(),
         }
     }
+
+    /// The IP protocol number, and the port or ICMP type, of a rule that allows this traffic.
+    pub(super) fn to_rule(self, is_ipv6: bool) -> (u8, u16) {
+        match self {
+            Self::Tcp(port) => (6, port),
+            Self::Udp(port) => (17, port),
+            Self::Ports(protocol, port) => (protocol, port),
+            Self::Ping if is_ipv6 => (58, 128),
+            Self::Ping => (1, 8),
+        }
+    }
 }
 
 impl fmt::Display for Traffic {

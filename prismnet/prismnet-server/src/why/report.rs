@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use photon_runtime::advice::FixKind;
 use prismnet_fabric::{Explanation, REASONS, Reason, Verdict, reserved::NAT_NETWORK};
 use uuid::Uuid;
 
@@ -27,9 +28,8 @@ impl QueryLabels {
     pub(super) fn stopped(&self, blocker: Blocker) -> Diagnosis {
         let message = self.summary(&PacketReport::Stopped(blocker.clone()));
         let steps = vec![Step { passes: false, message: blocker.reason, rule: None }];
-        let remedy = blocker.remedy;
         let outcome = Outcome::Stopped;
-        Diagnosis { outcome, message, remedy, steps, addresses: None, reason: "" }
+        Diagnosis { outcome, message, fix: blocker.fix, steps, addresses: None, reason: "" }
     }
 
     fn summary(&self, report: &PacketReport) -> String {
@@ -100,7 +100,7 @@ impl TenantView {
     fn misrouted_blocker(&self, probe: &Probe, target_port: Uuid) -> Blocker {
         let routing_blocker = self.routing_blocker((probe.sender, probe.from), (target_port, probe.to));
         routing_blocker.unwrap_or_else(|| {
-            Blocker::new(format!("packets to {} are routed to another destination", probe.to), &[])
+            Blocker::new(format!("packets to {} are routed to another destination", probe.to), None)
         })
     }
 
@@ -109,7 +109,7 @@ impl TenantView {
         match (reason, probe.receiver()) {
             (Reason::RefusedOut, _) => denied(probe.sender, true, probe.to),
             (Reason::RefusedIn, _) if super::hosts::is_host(probe.to) => {
-                Blocker::new(format!("a node accepts only replies at {}", probe.to), &[])
+                Blocker::new(format!("a node accepts only replies at {}", probe.to), None)
             }
             (Reason::RefusedIn, Some(receiver)) => denied(receiver, false, probe.delivered_addresses.0),
             _ => {
@@ -123,7 +123,7 @@ impl TenantView {
                 });
                 let blocker = blocker.or_else(|| self.unknown_destination_blocker(probe));
                 blocker.unwrap_or_else(|| {
-                    Blocker::new(format!("the packet is dropped ({})", reason_label(reason)), &[])
+                    Blocker::new(format!("the packet is dropped ({})", reason_label(reason)), None)
                 })
             }
         }
@@ -145,14 +145,17 @@ impl TenantView {
                     None => pair.prefix.to_string(),
                 });
                 let allowed = pairs.chain([reply_source.to_string()]).collect::<Vec<_>>().join(",");
-                Some(Blocker::new(cause, &["port", "update", &name, "--allow-address", &allowed]))
+                Some(Blocker::new(
+                    cause,
+                    FixKind::AllowAddresses.fix().with("port", name).with("pairs", allowed),
+                ))
             }
             _ => {
                 let routing_blocker =
                     self.routing_blocker((responder, reply_source), (probe.sender, probe.from));
                 let cause =
                     || format!("port {} has no route back to {seen_source}", self.port_name(responder));
-                Some(routing_blocker.unwrap_or_else(|| Blocker::new(cause(), &[])))
+                Some(routing_blocker.unwrap_or_else(|| Blocker::new(cause(), None)))
             }
         }
     }
@@ -172,7 +175,7 @@ impl TenantView {
             PacketReport::OneWay(blocker) => (Outcome::OneWay, Some(blocker)),
             PacketReport::Stopped(blocker) => (Outcome::Stopped, Some(blocker)),
         };
-        let (cause, remedy) = final_blocker.map(|Blocker { reason: cause, remedy }| (cause, remedy)).unzip();
+        let (cause, fix) = final_blocker.map(|Blocker { reason: cause, fix }| (cause, fix)).unzip();
         steps.extend(cause.map(|message| Step { passes: false, message, rule: None }));
         let reason = match probe.forward.verdict {
             Verdict::Dropped(reason) => reason_label(reason),
@@ -180,7 +183,7 @@ impl TenantView {
             _ => "",
         };
         let addresses = Some((probe.from, probe.to));
-        Diagnosis { outcome, message, remedy: remedy.unwrap_or_default(), steps, addresses, reason }
+        Diagnosis { outcome, message, fix: fix.flatten(), steps, addresses, reason }
     }
 
     /// Returns the checks that the packet passes, up to the point where it stops.

@@ -160,7 +160,7 @@ impl Fixture {
 /// Asserts that traffic is blocked, with the given reason and remedy.
 fn assert_stopped(diagnosis: &Diagnosis, reason: &str, remedy: &str) {
     assert_eq!(
-        (diagnosis.outcome, diagnosis.remedy.join(" ").as_str()),
+        (diagnosis.outcome, diagnosis.remedy().join(" ").as_str()),
         (Outcome::Stopped, remedy),
         "{diagnosis:?}"
     );
@@ -190,7 +190,7 @@ fn diagnosis_names_deciding_rules() {
     // Naming the ports by address gives the same result.
     let by_address =
         fixture.diagnose(QueryEndpoint::Address(ip("10.0.1.5")), QueryEndpoint::Address(ip("10.0.1.6")), 22);
-    assert_eq!(by_address.remedy, denied.remedy);
+    assert_eq!(by_address.remedy(), denied.remedy());
 }
 
 #[test]
@@ -368,5 +368,5 @@ fn blocked_reply_is_reported_as_one_way() {
         fixture.diagnose(QueryEndpoint::Port(fixture.web_1), QueryEndpoint::Address(ip("172.16.0.9")), 80);
     assert_eq!(diagnosis.outcome, Outcome::OneWay, "{diagnosis:?}");
     assert!(diagnosis.message.ends_with("replies do not return: port db-1 may not send from 172.16.0.9"));
-    assert_eq!(diagnosis.remedy.join(" "), "port update db-1 --allow-address 172.16.0.9");
+    assert_eq!(diagnosis.remedy().join(" "), "port update db-1 --allow-address 172.16.0.9");
 }

@@ -192,7 +192,8 @@ fn error_schema() -> Value {
             "details": {
                 "type": "array",
                 "description": "Machine-readable details, if any. Each has a protobuf `type`, its encoding \
-                    in Base64 (`value`), and its fields as JSON (`debug`).",
+                    in Base64 (`value`), and its fields as JSON (`debug`). `photon.advice.v1.ErrorDetail` has the \
+                    path of an invalid `field`, the kind of a `missing` resource, a `reason` and a `fix`.",
                 "items": {"type": "object"},
             },
         },

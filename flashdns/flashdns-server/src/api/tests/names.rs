@@ -116,7 +116,7 @@ async fn conflicts_are_reported_with_their_commands() {
     let monitor = ConflictMonitor { primary: cloud.primary.clone(), projects: cloud.api.projects.clone() };
     let conflicts = monitor.inspect(&cloud.grants.domains().await.unwrap()).await.unwrap();
 
-    let commands: Vec<_> = conflicts.into_iter().map(|conflict| conflict.command).collect();
+    let commands: Vec<_> = conflicts.into_iter().map(|conflict| conflict.fix.to_string()).collect();
     let expected = [
         "photon dns domain grant www.b.example a",
         "photon dns zone assign a.example a",

@@ -10,7 +10,10 @@ use metadata_store::{Entity, MetadataStore as _, Scan, StoreError, Version, enco
 use photon_dial::next_tick;
 use photon_projects::SYSTEM_PROJECT;
 use photon_records::scan_all;
-use photon_runtime::{Condition, Context};
+use photon_runtime::{
+    Condition, Context,
+    advice::{Fix, FixKind},
+};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -69,7 +72,8 @@ impl Budgets {
             let was_open = self.gate.is_open();
             match self.refresh_activation().await {
                 Ok(Some(fix)) => {
-                    notice.warn("a project from before the upgrade can use all S3 connections", fix)
+                    let problem = "a project from before the upgrade can use all S3 connections";
+                    notice.warn_with_fix(problem, fix.to_string(), fix);
                 }
                 Ok(None) => notice.ok(),
                 Err(error) => {
@@ -86,8 +90,8 @@ impl Budgets {
     }
 
     /// Reloads the activation state, and stores it once the gate is open. If a project has unlimited
-    /// requests, returns the command that sets its limit.
-    pub(crate) async fn refresh_activation(&self) -> Result<Option<String>, StoreError> {
+    /// requests, returns the fix that sets its limit.
+    pub(crate) async fn refresh_activation(&self) -> Result<Option<Fix>, StoreError> {
         let is_stored = self.store.get(keys::BUDGETS_ACTIVE, Version::ABSENT).await?.is_some();
         self.activation.lock().is_stored = is_stored;
         let buckets = scan_all(&self.store, &Scan::under(keys::BUCKETS), |record| {
@@ -110,7 +114,9 @@ impl Budgets {
             let (_, limits) = self.stored_limits(&project).await?;
             if limits.requests.is_none() {
                 let default = self.defaults.request_capacity.div_ceil(2);
-                return Ok(Some(format!("photon project limit {project} --s3-requests {default}")));
+                return Ok(Some(
+                    FixKind::LimitS3Requests.fix().with("project", project).with("limit", default),
+                ));
             }
         }
         Ok(None)

@@ -3,6 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::Uri;
 use lightningstor_proto::v1::PutWebhookRequest;
+use photon_runtime::advice::invalid_field;
 use tonic::Status;
 
 use crate::{
@@ -30,40 +31,41 @@ pub(super) fn check_name(field: &str, name: &str) -> Result<(), Status> {
     if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
         return Ok(());
     }
-    Err(Status::invalid_argument(format!(
-        "{field}: expected 1 to {NAME_BYTES_MAX} letters, digits, hyphens and underscores"
-    )))
+    Err(invalid_field(
+        field,
+        format!("expected 1 to {NAME_BYTES_MAX} letters, digits, hyphens and underscores"),
+    ))
 }
 
 impl WebhookSpec {
     pub(super) fn parse(request: &PutWebhookRequest) -> Result<Self, Status> {
         let PutWebhookRequest { name, url, token, signing_secret, ca_pem, pending_events_max, .. } = request;
         check_name("name", name)?;
-        let parsed_url = parse_url(url).map_err(Status::invalid_argument)?;
+        let parsed_url = parse_url(url).map_err(|description| invalid_field("url", description))?;
         if token.len() > TOKEN_BYTES_MAX || authorization(token).is_err() {
-            return Err(Status::invalid_argument(format!(
-                "token: expected one line of at most {TOKEN_BYTES_MAX} bytes"
-            )));
+            return Err(invalid_field(
+                "token",
+                format!("expected one line of at most {TOKEN_BYTES_MAX} bytes"),
+            ));
         }
         if ca_pem.len() > CA_BYTES_MAX {
-            return Err(Status::invalid_argument(format!("ca_pem: expected at most {CA_BYTES_MAX} bytes")));
+            return Err(invalid_field("ca_pem", format!("expected at most {CA_BYTES_MAX} bytes")));
         }
         if !ca_pem.is_empty() {
             if parsed_url.scheme_str() != Some("https") {
-                return Err(Status::invalid_argument("ca_pem: requires an https URL"));
+                return Err(invalid_field("ca_pem", "requires an https URL"));
             }
-            tls_config(ca_pem).map_err(|error| Status::invalid_argument(format!("ca_pem: {error}")))?;
+            tls_config(ca_pem).map_err(|error| invalid_field("ca_pem", error))?;
         }
         let events_max = match *pending_events_max {
             0 => DEFAULT_EVENTS_MAX,
             limit @ ..=EVENTS_MAX => limit,
             _ => {
-                return Err(Status::invalid_argument(format!(
-                    "pending_events_max: expected at most {EVENTS_MAX}"
-                )));
+                return Err(invalid_field("pending_events_max", format!("expected at most {EVENTS_MAX}")));
             }
         };
-        let signing_key = parse_signing_key(signing_secret).map_err(Status::invalid_argument)?;
+        let signing_key = parse_signing_key(signing_secret)
+            .map_err(|description| invalid_field("signing_secret", description))?;
         let secrets = WebhookSecrets { url: url.clone(), token: token.clone(), signing_key };
         Ok(Self { url: parsed_url, secrets, events_max })
     }
@@ -76,11 +78,11 @@ impl WebhookSpec {
 }
 
 fn parse_url(text: &str) -> Result<Uri, &'static str> {
-    const EXPECTED: &str = "url: expected http://HOST/PATH or https://HOST/PATH, at most 2048 bytes";
+    const EXPECTED: &str = "expected http://HOST/PATH or https://HOST/PATH, at most 2048 bytes";
     let url = text.parse::<Uri>().ok().filter(|_| text.len() <= URL_BYTES_MAX).ok_or(EXPECTED)?;
     let authority = url.authority().filter(|authority| !authority.host().is_empty()).ok_or(EXPECTED)?;
     if authority.as_str().contains('@') {
-        return Err("url: cannot have a user name; use a token such as \"Basic …\" instead");
+        return Err("cannot have a user name; use a token such as \"Basic …\" instead");
     }
     // `Uri` accepts a port that is out of range, and then reports none.
     let has_valid_port =
@@ -93,14 +95,12 @@ fn parse_url(text: &str) -> Result<Uri, &'static str> {
 
 fn parse_signing_key(secret: &str) -> Result<Vec<u8>, &'static str> {
     let key = match secret.strip_prefix("whsec_") {
-        Some(encoded) => {
-            STANDARD.decode(encoded).map_err(|_invalid| "signing_secret: expected Base64 after whsec_")?
-        }
+        Some(encoded) => STANDARD.decode(encoded).map_err(|_invalid| "expected Base64 after whsec_")?,
         None => secret.as_bytes().to_vec(),
     };
     match secret.is_empty() || SIGNING_KEY_BYTES.contains(&key.len()) {
         true => Ok(key),
-        false => Err("signing_secret: expected a key of 16 to 256 bytes"),
+        false => Err("expected a key of 16 to 256 bytes"),
     }
 }
 

@@ -1,6 +1,7 @@
 //! The problems of the stored data, for `photon doctor` and `photon storage status`.
 
 use lightningstor_proto::v1::PlacementFinding as Finding;
+use photon_runtime::advice::{Fix, FixKind};
 
 use crate::storage::{
     placement::{Health, Obstacle},
@@ -20,7 +21,14 @@ const HEADROOM_DATA_PERCENT: u64 = 110;
 const USABLE_BYTES_MIN: u64 = 4 << 20;
 
 fn finding(kind: &str, problem: &str, fix: &str) -> Finding {
-    Finding { kind: kind.to_owned(), problem: problem.to_owned(), fix: fix.to_owned() }
+    Finding { kind: kind.to_owned(), problem: problem.to_owned(), fix: fix.to_owned(), ..Finding::default() }
+}
+
+/// Returns the change that a finding suggests.
+pub(super) fn fix_of(finding: &Finding) -> Option<Fix> {
+    let scheme = Some(&finding.fix_scheme).filter(|scheme| !scheme.is_empty());
+    let fix = Fix::from_parts(finding.fix_kind.clone(), []).with_optional("scheme", scheme);
+    (!fix.kind.is_empty()).then_some(fix)
 }
 
 pub(crate) fn findings(survey: &Survey, health: &Health) -> Vec<Finding> {
@@ -90,7 +98,12 @@ fn scheme(Survey { view, model, configured_codes, .. }: &Survey) -> Option<Findi
         };
         let problem =
             format!("some objects are not converted to {}, because {reason}", model.target().name());
-        return Some(finding(SCHEME, &problem, &fix));
+        let mut finding = finding(SCHEME, &problem, &fix);
+        if matches!(obstacle, Obstacle::Consent) {
+            finding.fix_kind = FixKind::ReduceRedundancy.name().to_owned();
+            name.clone_into(&mut finding.fix_scheme);
+        }
+        return Some(finding);
     }
     view.scheme.as_ref().filter(|record| !record.is_set_by_operator)?;
     let disk = configured_codes.iter().position(|code| code.is_some_and(|code| code != model.scheme.code))?;
@@ -98,5 +111,6 @@ fn scheme(Survey { view, model, configured_codes, .. }: &Survey) -> Option<Findi
         "disks.redundancy of the node at {} differs from the cloud's scheme, {name}",
         view.address_of(disk)
     );
-    Some(finding(SCHEME, &problem, "give all nodes the same setting, or run: photon storage scheme SCHEME"))
+    let advice = "give all nodes the same setting, or run: photon storage scheme SCHEME";
+    Some(Finding { fix_kind: FixKind::SetScheme.name().to_owned(), ..finding(SCHEME, &problem, advice) })
 }

@@ -14,7 +14,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::findings::KINDS;
+use super::findings::{KINDS, fix_of};
 use crate::storage::disks::Disks;
 
 /// A finding is reported once it has lasted this long, because a write in flight looks degraded too.
@@ -67,7 +67,10 @@ pub(super) async fn report(disks: Disks, health: Health, leadership: watch::Rece
         }
         for (kind, condition) in &conditions {
             match findings.iter().find(|finding| finding.kind == *kind) {
-                Some(finding) => condition.warn(&finding.problem, &finding.fix),
+                Some(finding) => match fix_of(finding) {
+                    Some(fix) => condition.warn_with_fix(&finding.problem, &finding.fix, fix),
+                    None => condition.warn(&finding.problem, &finding.fix),
+                },
                 None => condition.ok(),
             }
         }

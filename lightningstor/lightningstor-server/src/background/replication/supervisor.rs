@@ -6,6 +6,7 @@ use metadata_store::{Cache, CacheLimits, MetadataStore as _, Write};
 use parking_lot::Mutex;
 use photon_dial::next_tick;
 use photon_runtime::{
+    advice::FixKind,
     errors::chain,
     health::{Condition, Health},
 };
@@ -130,9 +131,12 @@ impl Supervisor {
         if paused.is_empty() {
             self.paused.ok();
         } else {
-            self.paused.warn(
+            let fix = FixKind::ResumeReplication.fix();
+            let advice = format!("import newer objects that you need from the target, then: {fix}");
+            self.paused.warn_with_fix(
                 format!("replication is paused for {}", paused.join(", ")),
-                "import newer objects that you need from the target, then: photon storage replication resume --all",
+                advice,
+                fix,
             );
         }
         if failing.is_empty() {

@@ -192,7 +192,7 @@ async fn legacy_project_has_no_request_limit_until_set() {
     let budgets = &owner.objects.budgets;
 
     let fix = budgets.refresh_activation().await.unwrap();
-    assert_eq!(fix.as_deref(), Some("photon project limit default --s3-requests 512"));
+    assert_eq!(fix.unwrap().to_string(), "photon project limit default --s3-requests 512");
     assert_eq!(budgets.limits(DEFAULT_PROJECT).await.unwrap().requests, Some(u64::MAX));
     assert_eq!(budgets.limits("shop").await.unwrap().requests, None);
 

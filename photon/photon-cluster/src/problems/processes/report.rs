@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use photon_runtime::health;
+use photon_runtime::{advice::Fix, health};
 use serde::Deserialize;
 
 use super::Warning;
@@ -19,6 +19,9 @@ pub(super) struct Report {
     pub(super) feature_level: u32,
     pub(super) draining: bool,
     conditions: BTreeMap<String, Condition>,
+    /// The fixes of warnings, by condition.
+    #[serde(default)]
+    fixes: BTreeMap<String, Fix>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -55,7 +58,8 @@ impl Report {
     pub(super) fn warnings(&self) -> Vec<Warning> {
         let warnings = self.conditions.iter().filter_map(|(name, condition)| {
             let health::Warning { problem, fix, .. } = condition.warning()?;
-            Some(Warning { check: name.clone(), problem: problem.to_owned(), fix: fix.to_owned() })
+            let action = self.fixes.get(name).cloned();
+            Some(Warning { check: name.clone(), problem: problem.to_owned(), fix: fix.to_owned(), action })
         });
         warnings.collect()
     }

@@ -2,6 +2,7 @@
 
 use indicatif::HumanBytes;
 use photon_join_proto::cloud::Problem;
+use photon_runtime::advice::FixKind;
 
 use super::{Evidence, PROBES, RECORDS, skipped};
 use crate::{
@@ -11,7 +12,7 @@ use crate::{
         prober::NodeFacts,
         problem,
         processes::{Health, ProcessRow},
-        warning,
+        warning, with_fixes,
     },
 };
 
@@ -113,6 +114,8 @@ fn check_backup(evidence: &Evidence<'_>, now_ms: u64) -> Option<Problem> {
         _ if last_ms > now_ms => "the last backup is dated in the future, so its age is unknown".to_owned(),
         days => format!("the last backup is {days} days old"),
     };
-    let fix = "on a voter: photon backup target add NAME LOCATION; photon backup schedule NAME";
-    Some(warning("backup", "cloud", message, fix))
+    let target = FixKind::AddBackupTarget.fix();
+    let schedule = FixKind::AddBackupSchedule.fix();
+    let advice = format!("on a voter: {target}; {schedule}");
+    Some(with_fixes(warning("backup", "cloud", message, &advice), [target, schedule]))
 }

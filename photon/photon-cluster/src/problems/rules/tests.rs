@@ -142,7 +142,8 @@ fn dead_node_explains_degraded_objects_but_not_lost_ones() {
     let mut row = process("lightningstor", "a");
     row.notes =
         [("disks".to_owned(), "degraded: disks at lightningstor.c:7202 are unavailable".to_owned())].into();
-    let notice = |check: &str| Warning { check: check.into(), problem: "p".into(), fix: "f".into() };
+    let notice =
+        |check: &str| Warning { check: check.into(), problem: "p".into(), fix: "f".into(), action: None };
     row.warnings = ["objects-degraded", "objects-lost"].map(notice).into();
     cloud.processes.extend([row, process("lightningstor", "c")]);
     assert!(cloud.summary().contains("disk/lightningstor/a") && cloud.evaluate().consequences.is_empty());
@@ -157,7 +158,8 @@ fn stopped_process_sends_one_message() {
     for (service, kind) in [("lightningstor", "objects-degraded"), ("plasmavmc", "failover")] {
         let mut cloud = Cloud::healthy();
         let mut row = process(service, "a");
-        row.warnings = vec![Warning { check: kind.into(), problem: "p".into(), fix: "f".into() }];
+        row.warnings =
+            vec![Warning { check: kind.into(), problem: "p".into(), fix: "f".into(), action: None }];
         cloud.processes.extend([row, ProcessRow { health: Health::NoAnswer, ..process(service, "c") }]);
         assert_eq!(cloud.notified(), [format!("process/{service}/c")]);
     }
@@ -191,8 +193,12 @@ fn store_that_cannot_start_on_a_full_disk_gets_no_recovery_advice() {
 #[test]
 fn notice_about_a_whole_service_is_listed_once() {
     let mut cloud = Cloud::healthy();
-    let notice =
-        |check: &str| Warning { check: check.to_owned(), problem: "p".to_owned(), fix: "f".to_owned() };
+    let notice = |check: &str| Warning {
+        check: check.to_owned(),
+        problem: "p".to_owned(),
+        fix: "f".to_owned(),
+        action: None,
+    };
     for row in &mut cloud.processes[..2] {
         row.warnings = vec![notice("capacity"), notice("new")];
     }
@@ -211,7 +217,26 @@ fn only_a_silent_process_may_need_its_node_started() {
     let silent = ProcessRow { health: Health::NoAnswer, ..process("prismnet", "a") };
 
     assert_eq!(fix_for(degraded), "on its node: photon logs prismnet");
-    assert_eq!(fix_for(silent), "start its node if that is down; there: photon logs prismnet");
+    assert_eq!(
+        fix_for(silent),
+        "start its node if that is down; there: photon logs prismnet; if the process hangs, end it with `kill -KILL`, and it restarts"
+    );
+}
+
+#[test]
+fn dead_voter_is_removed_only_after_a_standby_has_joined() {
+    let kinds = |problem: &Problem| problem.fixes.iter().map(|fix| fix.kind.clone()).collect::<Vec<_>>();
+    let problem_of = |service| {
+        let mut cloud = Cloud::healthy();
+        cloud.processes.push(ProcessRow { health: Health::NoAnswer, ..process(service, "d") });
+        cloud.evaluate().found.remove("node/d").unwrap().problem
+    };
+
+    let voter = problem_of("flaredb");
+    assert!(voter.fix.ends_with("--join --voter`), and then run: photon node remove d"), "{}", voter.fix);
+    assert_eq!(kinds(&voter), ["add_voter", "remove_node"]);
+    assert_eq!(voter.fixes[1].arguments["name"], "d");
+    assert_eq!(kinds(&problem_of("prismnet")), ["remove_node"]);
 }
 
 #[test]
@@ -219,7 +244,8 @@ fn missing_disk_is_one_problem() {
     let mut cloud = Cloud::healthy();
     let mut row = process("lightningstor", "a");
     row.notes = ["placement", "disks"].map(|name| (name.to_owned(), "a disk is missing".to_owned())).into();
-    row.warnings = vec![Warning { check: "disk-missing".into(), problem: "p".into(), fix: "f".into() }];
+    row.warnings =
+        vec![Warning { check: "disk-missing".into(), problem: "p".into(), fix: "f".into(), action: None }];
     cloud.processes.push(row);
     assert_eq!(cloud.summary(), "error disk-missing/lightningstor/a");
 }
@@ -235,7 +261,8 @@ fn placement_notices_belong_to_the_service() {
     ] {
         let mut cloud = Cloud::healthy();
         let mut row = process("lightningstor", "a");
-        row.warnings = vec![Warning { check: kind.into(), problem: "p".into(), fix: "f".into() }];
+        row.warnings =
+            vec![Warning { check: kind.into(), problem: "p".into(), fix: "f".into(), action: None }];
         cloud.processes.push(row);
         assert_eq!(cloud.summary(), format!("{severity} {kind}/lightningstor"));
     }

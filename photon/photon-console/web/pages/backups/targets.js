@@ -38,14 +38,7 @@ export const addTarget = {
     NAME,
     { name: "location", label: "Location", required: true, hint: "A directory on the voters, or s3://BUCKET/PREFIX." },
     ...S3_FIELDS.map((field) => ({ ...field, when: isS3 })),
-    {
-      name: "passphrase",
-      label: "Passphrase",
-      type: "password",
-      required: true,
-      hint: "It encrypts the backups.",
-      errors: /passphrase/,
-    },
+    { name: "passphrase", label: "Passphrase", type: "password", required: true, hint: "It encrypts the backups." },
     { name: "repeated", label: "Repeat it", type: "password", required: true },
   ],
   command: (input) =>

@@ -35,7 +35,7 @@ const ACTIONS = [
   },
   {
     label: "Order by ACME",
-    fixes: (message) => [message.includes("photon lb acme enable") && enableAcme({})],
+    fixes: ({ kind }) => [kind === "enable_acme" && enableAcme({})],
     fields: [
       NAME,
       {

@@ -1,15 +1,13 @@
 // The health of members, listeners and whole load balancers. Receiving traffic is not health: a pool can fail open.
 
 import { lb } from "../../lib/api.js";
-import { commandsIn, fixActions, fixButtons } from "../../ui/fixes.js";
+import { fixActions, fixButtons } from "../../ui/fixes.js";
 import { useLive } from "../../ui/live.js";
 import { badge } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
 import { NETWORK_FIXES } from "../fixes/network.js";
 
 /** @typedef {[text: string, tone: Tone]} Health */
-
-const FIX_SEPARATOR = "; to change that: ";
 
 /**
  * FiberLB's messages, of which the first match counts. A message that is not known is never shown as healthy.
@@ -46,9 +44,8 @@ export function health(findings) {
   if (!findings.length) return badge("unknown", "warn", "No node reports on it.");
   return findings.map((finding) => {
     const [text, tone] = healthOf(finding);
-    const [cause, fix = ""] = finding.message.split(FIX_SEPARATOR);
-    const buttons = fixButtons(fixActions(NETWORK_FIXES, commandsIn(fix)));
-    const message = (buttons ? cause : finding.message).replace(new RegExp(`^${text}(: |$)`), "");
+    const buttons = fixButtons(fixActions(NETWORK_FIXES, finding.fix));
+    const message = finding.message.replace(new RegExp(`^${text}(: |$)`), "");
     const nodes = findings.length > 1 && finding.machines.join(", ");
     return html`<div>${badge(text, tone, [nodes, message].filter(Boolean).join(": "))}${buttons}</div>`;
   });

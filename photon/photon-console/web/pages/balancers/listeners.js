@@ -18,7 +18,7 @@ import { sharingFields, sharingFlags, sharingSpec } from "./sharing.js";
 /** @type {Field[]} */
 export const LISTENER_FIELDS = [
   { name: "protocol", label: "Protocol", options: ["http", "https", "tcp", "udp"] },
-  { name: "port", label: "Port", type: "number", required: true, errors: /\bport \d|protocol_port/ },
+  { name: "port", label: "Port", type: "number", required: true, apiNames: ["protocol_port"] },
   {
     name: "certificate",
     label: "Certificate",

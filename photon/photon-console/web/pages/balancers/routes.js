@@ -56,7 +56,7 @@ function targetFields(listener, pools, route) {
       value: route?.redirect_url || route?.redirect_prefix,
       required: true,
       hint: "{host} stands for the requested host, as in https://{host}.",
-      errors: /redirect_(url|prefix)/,
+      apiNames: ["redirect_url", "redirect_prefix"],
       when: isRedirect,
     },
     {

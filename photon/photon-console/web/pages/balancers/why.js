@@ -32,8 +32,8 @@ const OUTCOMES = {
 };
 
 /** @param {Lb.RequestStep} step */
-const fixOf = ({ fix }) =>
-  fix.length > 0 && (fixButtons(fixActions(REQUEST_FIXES, [fix])) || copyable("Fix", `photon ${fix.map(quote).join(" ")}`));
+const fixOf = ({ fix, action }) =>
+  fix.length > 0 && (fixButtons(fixActions(REQUEST_FIXES, action)) || copyable("Fix", `photon ${fix.map(quote).join(" ")}`));
 
 /** @param {Lb.CheckRequestResponse} answer */
 function verdict({ url, cause }) {

@@ -24,7 +24,6 @@ const dataFields = (current) => [
     value: current?.data.join("\n"),
     required: true,
     hint: "One record per line.",
-    errors: /\bdata\b/,
   },
 ];
 

@@ -11,69 +11,82 @@ const allowing = (cidrs) => ({ allowed_cidrs: { cidrs: cidrs.split(",") } });
 /** @param {Values} values */
 const allowLabel = ({ cidrs }) => `Allow ${cidrs.split(",").at(-1)}`;
 
-/** @type {(verb: "Start" | "Resume") => Fix} */
-const power = (verb) => ({
-  pattern: `vm ${verb.toLowerCase()} INSTANCE`,
-  label: ({ instance }) => `${verb} ${instance}`,
-  run: ({ instance }, task) => operate(task, `Instances/${verb}Instance`, { instance }),
-});
-
 /** @type {Fix[]} */
 export const REQUEST_FIXES = [
   ...NETWORK_FIXES,
-  power("Start"),
-  power("Resume"),
   {
-    pattern: "lb update BALANCER --dns-name NAME",
+    kind: "start_instance",
+    command: "vm start INSTANCE",
+    label: ({ instance }) => `Start ${instance}`,
+    run: ({ instance }, task) => operate(task, "Instances/StartInstance", { instance }),
+  },
+  {
+    kind: "resume_instance",
+    command: "vm resume INSTANCE",
+    label: ({ instance }) => `Resume ${instance}`,
+    run: ({ instance }, task) => operate(task, "Instances/ResumeInstance", { instance }),
+  },
+  {
+    kind: "publish_name",
+    command: "lb update BALANCER --dns-name NAME",
     label: ({ name }) => `Publish ${name}`,
     run: ({ balancer, name }) =>
       lb.call("LoadBalancers/UpdateLoadBalancer", { load_balancer: balancer, spec: { dns_name: name } }),
   },
   {
-    pattern: "lb update BALANCER --state on",
+    kind: "enable_balancer",
+    command: "lb update BALANCER --state on",
     label: ({ balancer }) => `Enable load balancer ${balancer}`,
     run: ({ balancer }) => lb.call("LoadBalancers/UpdateLoadBalancer", { load_balancer: balancer, spec: ENABLED }),
   },
   {
-    pattern: "lb listener update LISTENER --state on",
+    kind: "enable_listener",
+    command: "lb listener update LISTENER --state on",
     label: ({ listener }) => `Enable listener ${listener}`,
     run: ({ listener }) => lb.call("Listeners/UpdateListener", { listener, spec: ENABLED }),
   },
   {
-    pattern: "lb listener update LISTENER --allow CIDRS",
+    kind: "set_allowlist",
+    command: "lb listener update LISTENER --allow CIDRS",
     label: allowLabel,
     run: ({ listener, cidrs }) => lb.call("Listeners/UpdateListener", { listener, spec: allowing(cidrs) }),
   },
   {
-    pattern: "lb access update LISTENER NAME --allow CIDRS",
+    kind: "set_rule_allowlist",
+    command: "lb access update LISTENER NAME --allow CIDRS",
     label: allowLabel,
     run: ({ listener, name, cidrs }) => lb.call("AccessRules/UpdateAccessRule", { listener, name, spec: allowing(cidrs) }),
   },
   {
-    pattern: "lb policy update LISTENER POLICY --state off",
+    kind: "disable_policy",
+    command: "lb policy update LISTENER POLICY --state off",
     label: ({ policy }) => `Disable policy ${policy}`,
     text: () => "All requests that it rejects are then admitted.",
     danger: true,
     run: ({ listener, policy }) => lb.call("Policies/UpdatePolicy", { listener, policy, spec: { admin_state_up: false } }),
   },
   {
-    pattern: "lb listener update LISTENER --pool POOL",
+    kind: "set_pool",
+    command: "lb listener update LISTENER --pool POOL",
     label: ({ listener }) => `Set the pool of ${listener}`,
     fields: [{ name: "pool", label: "Pool", required: true, options: lb.names("Pools/ListPools") }],
     run: ({ listener, pool }) => lb.call("Listeners/UpdateListener", { listener, spec: { default_pool: pool } }),
   },
   {
-    pattern: "lb pool update POOL --state on",
+    kind: "enable_pool",
+    command: "lb pool update POOL --state on",
     label: ({ pool }) => `Enable pool ${pool}`,
     run: ({ pool }) => lb.call("Pools/UpdatePool", { pool, spec: ENABLED }),
   },
   {
-    pattern: "lb member update POOL MEMBER --state on",
+    kind: "enable_member",
+    command: "lb member update POOL MEMBER --state on",
     label: ({ member }) => `Enable member ${member}`,
     run: ({ pool, member }) => lb.call("Members/UpdateMember", { pool, member, spec: ENABLED }),
   },
   {
-    pattern: "lb member update POOL MEMBER --weight 1",
+    kind: "stop_draining",
+    command: "lb member update POOL MEMBER --weight 1",
     label: ({ member }) => `Stop draining ${member}`,
     run: ({ pool, member }) => lb.call("Members/UpdateMember", { pool, member, spec: { weight: 1 } }),
   },

@@ -1,8 +1,8 @@
-// The fixes for the cloud's problems. Match them only against `Problem.fix`: messages can quote the text of project members.
+// The fixes for the cloud's problems. They act on the whole cloud, so no page of a project offers them.
 
 import { cloud, dns, net, storage, UNSCOPED } from "../../lib/api.js";
 import { photon } from "../../lib/command.js";
-import { commandsIn, fixActions, matchCommand } from "../../ui/fixes.js";
+import { fixActions } from "../../ui/fixes.js";
 import { mono } from "../../ui/widgets.js";
 import { scheduleForm, togglePause } from "../backups.js";
 import { addTarget, listRepositories } from "../backups/targets.js";
@@ -35,14 +35,16 @@ async function closeAccess() {
 /** @type {Fix[]} */
 const FIXES = [
   {
-    pattern: "node maintenance NODE --cancel",
+    kind: "end_maintenance",
+    command: "node maintenance NODE --cancel",
     label: ({ node }) => `End maintenance of ${node}`,
     role: "operator",
     run: ({ node }) => cloud.call("Nodes/SetMaintenance", { node, cancel: true }, { signal: null }),
   },
   {
-    pattern: "node remove NAME",
-    label: ({ name }) => (name === "NAME" ? "Remove a node" : `Remove node ${name}`),
+    kind: "remove_node",
+    command: "node remove NAME",
+    label: ({ name }) => (name === undefined ? "Remove a node" : `Remove node ${name}`),
     text: () => "Only for a node that is empty or permanently lost. This cannot be undone.",
     role: "operator",
     danger: true,
@@ -50,25 +52,23 @@ const FIXES = [
     run: ({ name }) => cloud.call("Nodes/RemoveNode", { node: name }, { signal: null }),
     result: ({ message }) => mono(message),
   },
-  // Nodes of an earlier release suggest `on`.
-  ...["enable", "on"].map((verb) => ({
-    pattern: `net encryption ${verb}`,
-    label: () => "Enable encryption",
-    run: enableEncryption,
-  })),
+  { kind: "enable_encryption", command: "net encryption enable", label: () => "Enable encryption", run: enableEncryption },
   {
-    pattern: "net access close",
+    kind: "close_node_access",
+    command: "net access close",
     label: () => "Close node access",
     text: () => "Guests can then no longer reach the nodes, their other networks or storage servers.",
     run: closeAccess,
   },
   {
-    pattern: "net access uplink NODE DEVICE",
+    kind: "set_uplink",
+    command: "net access uplink NODE DEVICE",
     label: ({ node, device }) => `Make ${device} the uplink of ${node}`,
     run: ({ node, device }) => net.call("NodeAccess/UpdateAccessPolicy", { ...UNSCOPED, uplink: { node, interfaces: [device] } }),
   },
   {
-    pattern: "storage replication resume --all",
+    kind: "resume_replication",
+    command: "storage replication resume --all",
     label: () => "Resume replication",
     text: () => "This overwrites the replicas that differ, even if they are newer.",
     danger: true,
@@ -79,36 +79,42 @@ const FIXES = [
     },
   },
   {
-    pattern: "storage scheme SCHEME",
+    kind: "set_scheme",
+    command: "storage scheme SCHEME",
     label: () => "Set storage scheme",
     fields: [{ name: "scheme", label: "Scheme", required: true, options: ["4+2", "2+1", "copies"] }],
     run: ({ scheme }) => storage.call("Placement/SetScheme", { scheme }),
   },
   {
-    pattern: "storage scheme SCHEME --reduce-redundancy",
+    kind: "reduce_redundancy",
+    command: "storage scheme SCHEME --reduce-redundancy",
     label: ({ scheme }) => `Convert to ${scheme}`,
     text: () => "Stored objects will tolerate fewer failures than they do now.",
     danger: true,
     run: ({ scheme }) => storage.call("Placement/SetScheme", { scheme, reduces_redundancy: true }),
   },
   {
-    pattern: "project limit PROJECT --s3-requests LIMIT",
+    kind: "limit_s3_requests",
+    command: "project limit PROJECT --s3-requests LIMIT",
     label: ({ project }) => `Limit project ${project}`,
     run: ({ project, limit }) => storage.call("Budgets/SetBudget", { project, requests_max: limit }),
   },
   {
-    pattern: "dns zone assign ZONE PROJECT",
+    kind: "assign_zone",
+    command: "dns zone assign ZONE PROJECT",
     label: ({ zone, project }) => `Assign ${zone} to ${project}`,
     run: ({ zone, project }) => dns.call("ProjectZones/AssignZone", { name: zone, project }),
   },
   {
-    pattern: "dns zone unassign ZONE",
+    kind: "unassign_zone",
+    command: "dns zone unassign ZONE",
     label: ({ zone }) => `Unassign ${zone}`,
     text: () => "Only operators then manage the zone.",
     run: ({ zone }) => dns.call("ProjectZones/AssignZone", { name: zone }),
   },
   {
-    pattern: "dns domain grant DOMAIN PROJECT",
+    kind: "grant_domain",
+    command: "dns domain grant DOMAIN PROJECT",
     label: ({ domain, project }) => `Grant ${domain} to ${project}`,
     role: "operator",
     run: ({ domain, project }) => cloud.call("Domains/GrantDomain", { domain, project }),
@@ -124,48 +130,39 @@ const testChannel = {
   run: ({ name }) => cloud.call("Notifications/TestChannel", { name }),
 };
 
-/**
- * The commands that have a form of their own, by pattern.
- * @type {Record<string, (values: Values) => Action>}
- */
-const FORMS = {
-  "backup target add NAME LOCATION": () => addTarget,
-  "backup schedule NAME": () => scheduleForm(listRepositories),
-  "backup resume NAME": ({ name }) => togglePause({ name, paused: true }),
-  "token create --join --voter": () => addNode(true),
-  "storage disk remove DISK": ({ disk }) => ({ ...removeDisk(disk), label: "Remove disk" }),
-  "notify test": () => testChannel,
-};
-
-/**
- * PrismNET suggests any number of limits in one command, which no pattern can express.
- * @type {(command: string[]) => Action[]}
- */
-function networkLimits([group, verb, project, ...options]) {
-  const pairs = [...options.join(" ").matchAll(/--([\w-]+-(?:connection|packet))s (\d+)/g)];
-  if (group !== "project" || verb !== "limit" || !pairs.length || options.length !== 2 * pairs.length) return [];
-  const limits = pairs.map(([, name, limit]) => ({ resource: name.replaceAll("-", "_"), limit: Number(limit) }));
-  const flags = Object.fromEntries(pairs.map(([, name, limit]) => [`${name}s`, limit]));
-  return [
-    {
-      label: `Limit project ${project}`,
-      role: "admin",
-      command: () => photon("project limit", [project], flags),
-      run: () => net.call("Projects/LimitProject", { project, limits }),
-    },
-  ];
+/** @type {(values: Values) => Action} */
+function limitNetwork({ project, ...resources }) {
+  const entries = Object.entries(resources);
+  const limits = entries.map(([resource, limit]) => ({ resource, limit: Number(limit) }));
+  const flags = Object.fromEntries(entries.map(([resource, limit]) => [`${resource.replaceAll("_", "-")}s`, limit]));
+  return {
+    label: `Limit project ${project}`,
+    role: "admin",
+    command: () => photon("project limit", [project], flags),
+    run: () => net.call("Projects/LimitProject", { project, limits }),
+  };
 }
 
-/** @type {(command: string[]) => Action[]} */
-const formsFor = (command) =>
-  Object.entries(FORMS).flatMap(([pattern, form]) => {
-    const values = matchCommand(pattern, command);
-    return values ? form(values) : [];
-  });
+/**
+ * The kinds that have a form of their own.
+ * @type {{kind: string, form: (values: Values) => Action}[]}
+ */
+const FORMS = [
+  { kind: "add_backup_target", form: () => addTarget },
+  { kind: "add_backup_schedule", form: () => scheduleForm(listRepositories) },
+  { kind: "resume_backups", form: ({ name }) => togglePause({ name, paused: true }) },
+  { kind: "add_voter", form: () => addNode(true) },
+  { kind: "remove_disk", form: ({ disk }) => ({ ...removeDisk(disk), label: "Remove disk" }) },
+  { kind: "test_channel", form: () => testChannel },
+  { kind: "limit_network", form: limitNetwork },
+];
 
 /** @type {(problem: Cloud.Problem) => Action[]} */
 export function problemFixes(problem) {
-  const commands = commandsIn(problem.fix);
   const fixes = FIXES.map((fix) => ({ ...fix, role: fix.role ?? "admin", isGlobal: true }));
-  return [...commands.flatMap(formsFor), ...commands.flatMap(networkLimits), ...fixActions(fixes, commands)];
+  // A voter of an earlier release sends no `fixes`.
+  return (problem.fixes ?? []).flatMap(
+    (suggestion) =>
+      FORMS.find(({ kind }) => kind === suggestion.kind)?.form(suggestion.arguments) ?? fixActions(fixes, suggestion),
+  );
 }

@@ -5,35 +5,31 @@ import { photon, quote } from "../../lib/command.js";
 import { NAME } from "../../ui/fields.js";
 import { fixActions, fixButtons } from "../../ui/fixes.js";
 import { copyable } from "../../ui/widgets.js";
-import { HOSTS } from "../networks/groups.js";
 import { subnetName } from "../networks/networks.js";
-import { externalNetworks, isGuestPort, PROTOCOLS, SUBNET } from "../networks/resources.js";
+import { externalNetworks, isGuestPort, SUBNET } from "../networks/resources.js";
 
 const ENABLED = { admin_state_up: true };
+const ICMP_PROTOCOLS = [1, 58];
 
 /** @type {Field} */
 const EXTERNAL_NETWORK = { name: "network", label: "External network", required: true, options: externalNetworks };
 
-/** @type {(direction: "from" | "to") => Fix} */
-const allow = (direction) => ({
-  pattern: `net group allow GROUP TRAFFIC --${direction} PEER`,
-  label: ({ traffic, peer }) => `Allow ${traffic} ${direction} ${peer}`,
+/** @type {(direction: "DIRECTION_INGRESS" | "DIRECTION_EGRESS") => Pick<Fix, "text" | "run">} */
+const allowing = (direction) => ({
   text: ({ group }) => `The rule applies to every port in security group ${group}.`,
-  run({ group, traffic, peer }) {
-    const [protocol, port] = traffic.split(":");
-    const isIpv6 = peer.includes(":");
+  run({ group, protocol, port, prefix }) {
     /** @type {Net.Input.RuleSpec} */
     const rule = {
-      direction: direction === "from" ? "DIRECTION_INGRESS" : "DIRECTION_EGRESS",
-      ethertype: isIpv6 ? "ETHER_TYPE_IPV6" : "ETHER_TYPE_IPV4",
-      protocol: PROTOCOLS[protocol] ?? Number(protocol),
+      direction,
+      ethertype: prefix.includes(":") ? "ETHER_TYPE_IPV6" : "ETHER_TYPE_IPV4",
+      protocol: Number(protocol),
       port_range_min: Number(port),
       // For ICMP, the two fields are the type and the code.
-      port_range_max: protocol.startsWith("icmp") ? undefined : Number(port),
-      remote_ip_prefix: peer === "hosts" ? HOSTS : `${peer}/${isIpv6 ? 128 : 32}`,
+      port_range_max: ICMP_PROTOCOLS.includes(Number(protocol)) ? undefined : Number(port),
+      remote_ip_prefix: prefix,
     };
     // NaN would be sent as null, which allows all traffic.
-    if ([rule.protocol, rule.port_range_min].some(Number.isNaN)) throw new Error(`Expected traffic such as tcp:443: ${traffic}`);
+    if ([rule.protocol, rule.port_range_min].some(Number.isNaN)) throw new Error("The fix names no protocol and port.");
     return net.call("SecurityGroups/AddRules", { security_group: group, rules: [rule] });
   },
 });
@@ -46,31 +42,46 @@ function allowedAddress(pair) {
 
 /** @type {Fix[]} */
 export const NETWORK_FIXES = [
-  allow("from"),
-  allow("to"),
   {
-    pattern: "net update NETWORK --state on",
+    kind: "allow_ingress",
+    command: "net group allow GROUP TRAFFIC --from PEER",
+    label: ({ traffic, peer }) => `Allow ${traffic} from ${peer}`,
+    ...allowing("DIRECTION_INGRESS"),
+  },
+  {
+    kind: "allow_egress",
+    command: "net group allow GROUP TRAFFIC --to PEER",
+    label: ({ traffic, peer }) => `Allow ${traffic} to ${peer}`,
+    ...allowing("DIRECTION_EGRESS"),
+  },
+  {
+    kind: "enable_network",
+    command: "net update NETWORK --state on",
     label: ({ network }) => `Enable network ${network}`,
     run: ({ network }) => net.call("Networks/UpdateNetwork", { network, spec: ENABLED }),
   },
   {
-    pattern: "net port update PORT --state on",
+    kind: "enable_port",
+    command: "net port update PORT --state on",
     label: ({ port }) => `Enable port ${port}`,
     run: ({ port }) => net.call("Ports/UpdatePort", { port, spec: ENABLED }),
   },
   {
-    pattern: "net router update ROUTER --state on",
+    kind: "enable_router",
+    command: "net router update ROUTER --state on",
     label: ({ router }) => `Enable router ${router}`,
     run: ({ router }) => net.call("Routers/UpdateRouter", { router, spec: ENABLED }),
   },
   {
-    pattern: "net port update PORT --group GROUP",
+    kind: "set_security_group",
+    command: "net port update PORT --group GROUP",
     label: ({ port }) => `Add ${port} to a security group`,
     fields: [{ name: "group", label: "Security group", required: true, options: net.names("SecurityGroups/ListSecurityGroups") }],
     run: ({ port, group }) => net.call("Ports/UpdatePort", { port, spec: { security_groups: { texts: [group] } } }),
   },
   {
-    pattern: "net port update PORT --allow-address PAIRS",
+    kind: "allow_addresses",
+    command: "net port update PORT --allow-address PAIRS",
     label: ({ port }) => `Allow the address on ${port}`,
     text: ({ pairs }) => `The port may then send from ${pairs}.`,
     run({ port, pairs }) {
@@ -79,12 +90,14 @@ export const NETWORK_FIXES = [
     },
   },
   {
-    pattern: "net router connect ROUTER SUBNET",
+    kind: "connect_subnet",
+    command: "net router connect ROUTER SUBNET",
     label: ({ router, subnet }) => `Connect ${router} to ${subnet}`,
     run: ({ router, subnet }) => net.call("Routers/ConnectSubnet", { router, subnet }),
   },
   {
-    pattern: "net router connect ROUTER SUBNET --port PORT",
+    kind: "connect_subnet_at_port",
+    command: "net router connect ROUTER SUBNET --port PORT",
     label: ({ router, subnet }) => `Connect ${router} to ${subnet}`,
     text: () => "Another router has the subnet's gateway address, so this one needs a free port there.",
     fields: [
@@ -98,14 +111,16 @@ export const NETWORK_FIXES = [
     run: ({ router, subnet, port }) => net.call("Routers/ConnectSubnet", { router, subnet, port }),
   },
   {
-    pattern: "net router create NAME --subnet FIRST --subnet SECOND",
+    kind: "create_router",
+    command: "net router create NAME --subnet FIRST --subnet SECOND",
     label: () => "Create router",
     text: ({ first, second }) => `It connects the subnets ${first} and ${second}.`,
     fields: [NAME],
     run: ({ name, first, second }) => net.call("Routers/CreateRouter", { spec: { name }, subnets: [first, second] }),
   },
   {
-    pattern: "net router create NAME --subnet SUBNET --external NETWORK",
+    kind: "create_gateway",
+    command: "net router create NAME --subnet SUBNET --external NETWORK",
     label: () => "Create router",
     text: () => "It connects the subnet to an external network.",
     fields: [NAME, SUBNET, EXTERNAL_NETWORK],
@@ -113,18 +128,21 @@ export const NETWORK_FIXES = [
       net.call("Routers/CreateRouter", { spec: { name, external_network: network }, subnets: [subnet] }),
   },
   {
-    pattern: "net router update ROUTER --external NETWORK",
+    kind: "set_gateway",
+    command: "net router update ROUTER --external NETWORK",
     label: ({ router }) => `Set the gateway of ${router}`,
     fields: [EXTERNAL_NETWORK],
     run: ({ router, network }) => net.call("Routers/UpdateRouter", { router, spec: { external_network: network } }),
   },
   {
-    pattern: "net floating-ip create --port PORT",
+    kind: "create_floating_ip",
+    command: "net floating-ip create --port PORT",
     label: ({ port }) => `Allocate a floating IP for ${port}`,
     run: ({ port }) => net.call("FloatingIps/CreateFloatingIp", { spec: { port } }),
   },
   {
-    pattern: "net subnet create NETWORK CIDR",
+    kind: "create_subnet",
+    command: "net subnet create NETWORK CIDR",
     label: ({ network }) => `Add a subnet to ${network}`,
     role: "admin",
     fields: [{ name: "cidr", label: "CIDR", required: true }],
@@ -136,8 +154,8 @@ export const NETWORK_FIXES = [
  * The button for an answer's remedy, or its command if the user cannot apply it here.
  * @type {(answer: Net.WhyResponse) => Content}
  */
-export function remedyOf({ remedy }) {
+export function remedyOf({ remedy, fix }) {
   if (!remedy.length) return undefined;
   const words = ["net", ...remedy];
-  return fixButtons(fixActions(NETWORK_FIXES, [words])) || copyable("Fix", photon(words.map(quote).join(" ")));
+  return fixButtons(fixActions(NETWORK_FIXES, fix)) || copyable("Fix", photon(words.map(quote).join(" ")));
 }

@@ -21,7 +21,7 @@ const uploadImage = {
       type: "file",
       required: true,
       hint: "qcow2, raw, ISO, VMDK, VHD(X), VDI or OVA.",
-      errors: /^(data|format):/,
+      apiNames: ["data", "format"],
     },
     { name: "sha256", label: "Expected SHA-256" },
     { name: "is_public", label: "Share with all projects", type: "checkbox", when: spansProjects },

@@ -74,7 +74,7 @@ export const NETWORK = {
   label: "Network",
   options: net.names("Networks/ListNetworks"),
   blank: "Default",
-  errors: /network/,
+  apiNames: ["interfaces"],
 };
 
 /** An option beside the names of the project's keys. */
@@ -106,7 +106,7 @@ export const interfaceOperand = (network, address, group) =>
 /** @type {(cpus: number, memory?: number) => Field[]} */
 export const sizeFields = (cpus, memory) => [
   { name: "cpus", label: "vCPUs", type: "number", value: cpus, required: true },
-  { name: "memory", label: "Memory (MiB)", type: "number", value: memory, required: true, errors: /memory/ },
+  { name: "memory", label: "Memory (MiB)", type: "number", value: memory, required: true, apiNames: ["memory_mib"] },
 ];
 
 /** @type {Action} */
@@ -141,7 +141,14 @@ export const launch = {
       advanced: true,
     },
     { name: "address", label: "Address", hint: "Default: any free address.", advanced: true, when: (input) => input.network },
-    { name: "node", label: "Node", hint: "Default: any with capacity.", advanced: true, when: spansProjects, errors: /^machine/ },
+    {
+      name: "node",
+      label: "Node",
+      hint: "Default: any with capacity.",
+      advanced: true,
+      when: spansProjects,
+      apiNames: ["machine"],
+    },
     { name: "pool", label: "Storage pool", advanced: true },
     { name: "os", label: "Guest system", options: ["windows"], blank: "other", advanced: true },
     { name: "driver_cdrom", label: "Driver CD", options: ISO_IMAGES, blank: "None", advanced: true, when: (input) => input.os },

@@ -17,9 +17,10 @@ export async function logInWithPassword(user, password) {
     await adoptSession(token);
     return undefined;
   } catch (error) {
-    const { message } = asApiError(error);
-    if (message.startsWith("code required")) return { user, password };
-    if (!message.startsWith("setup required")) throw error;
+    const { message, detail } = asApiError(error);
+    // A voter of an earlier release sends no reason.
+    if (detail.reason === "code_required" || message.startsWith("code required")) return { user, password };
+    if (detail.reason !== "setup_required" && !message.startsWith("setup required")) throw error;
     const { totp_secret, totp_uri } = await createSession("LogIn", { user, password, begins_totp: true });
     return { user, password, setup: { secret: totp_secret, uri: totp_uri } };
   }

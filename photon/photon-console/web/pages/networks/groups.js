@@ -86,7 +86,7 @@ const addRule = (owner) => ({
       name: "ports",
       label: "Ports",
       hint: "Such as 443 or 8000-8100. Empty: all.",
-      errors: /port_range/,
+      apiNames: ["port_range_min", "port_range_max"],
       when: ({ protocol }) => protocol !== "icmp" && protocol !== "all",
     },
     {
@@ -99,7 +99,7 @@ const addRule = (owner) => ({
         ["group", "A security group"],
       ],
     },
-    { name: "cidr", label: "CIDR", required: true, errors: /remote_ip_prefix/, when: ({ remote }) => remote === "cidr" },
+    { name: "cidr", label: "CIDR", required: true, apiNames: ["remote_ip_prefix"], when: ({ remote }) => remote === "cidr" },
     {
       name: "group",
       label: "Security group",

@@ -49,7 +49,7 @@ const createNetwork = {
   label: "Create network",
   fields: [
     NAME,
-    { name: "subnet", label: "Subnets", required: true, hint: "Such as 10.0.0.0/24, fd00::/64.", errors: /cidr/ },
+    { name: "subnet", label: "Subnets", required: true, hint: "Such as 10.0.0.0/24, fd00::/64.", apiNames: ["cidr"] },
     { name: "nat", label: NAT_LABEL, type: "checkbox" },
     {
       name: "external",
@@ -60,7 +60,13 @@ const createNetwork = {
     },
     { name: "shared", label: "Shared with all projects", type: "checkbox", advanced: true, when: spansProjects },
     { name: "physical", label: "Physical network", advanced: true, when: spansProjects },
-    { name: "range", label: "Address range", hint: "FIRST-LAST, in the first subnet.", advanced: true, errors: /allocation/ },
+    {
+      name: "range",
+      label: "Address range",
+      hint: "FIRST-LAST, in the first subnet.",
+      advanced: true,
+      apiNames: ["allocation_ranges"],
+    },
   ],
   command: ({ name, subnet, nat, ...flags }) =>
     photon("net create", [name], { subnet: words(subnet), nat: nat && "true", ...flags }),

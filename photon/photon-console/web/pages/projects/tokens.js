@@ -31,7 +31,7 @@ function createToken() {
         options: cloud.names("Projects/ListProjects"),
         when: ({ role }) => !ownProject && role !== "admin",
       },
-      { name: "days", label: "Expires in days", type: "number", hint: "Default: never.", errors: /^lifetime_s/ },
+      { name: "days", label: "Expires in days", type: "number", hint: "Default: never.", apiNames: ["lifetime_s"] },
     ],
     command: ({ name, role, project = ownProject, days }) =>
       photon("token create", [name], { role, project, "expires-in": unit(days, "d") }),

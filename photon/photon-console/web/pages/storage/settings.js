@@ -31,7 +31,7 @@ const rollBack = (name) => ({
   subject: name,
   text: "Deleted and overwritten objects come back, and newer ones get delete markers. No version is removed.",
   fields: [
-    { name: "to", label: "Time (UTC)", required: true, hint: "Such as 2026-01-31T09:00:00Z.", errors: /unix_ms/ },
+    { name: "to", label: "Time (UTC)", required: true, hint: "Such as 2026-01-31T09:00:00Z.", apiNames: ["unix_ms"] },
     { name: "prefix", label: "Key prefix", hint: "Empty: all objects." },
     { name: "keeps_newer", label: "Keep objects that did not exist then", type: "checkbox" },
   ],

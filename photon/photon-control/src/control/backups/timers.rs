@@ -11,9 +11,10 @@ use std::{
 
 use photon_cluster::{
     backups::{state::State, time_of_day::TimeOfDay},
-    problems::{error, warning},
+    problems::{error, warning, with_fixes},
 };
 use photon_join_proto::cloud::{BackupSchedule, Problem};
+use photon_runtime::advice::FixKind;
 
 /// A run expires if it is not renewed for this long.
 const LEASE: Duration = Duration::from_secs(30);
@@ -130,14 +131,11 @@ impl Timers {
                 problems.push(warning("backup-incomplete", name, message, fix));
             }
             if schedule.paused {
-                let fix =
-                    format!("unless this is a trial restore, run on a voter: photon backup resume {name}");
-                problems.push(warning(
-                    "backup-paused",
-                    name,
-                    "the schedule is paused, and takes no backups",
-                    &fix,
-                ));
+                let fix = FixKind::ResumeBackups.fix().with("name", name);
+                let advice = format!("unless this is a trial restore, run on a voter: {fix}");
+                let problem =
+                    warning("backup-paused", name, "the schedule is paused, and takes no backups", &advice);
+                problems.push(with_fixes(problem, [fix]));
             }
             problems.extend(self.overdue(state, schedule, now));
         }

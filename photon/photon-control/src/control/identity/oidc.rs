@@ -15,7 +15,7 @@ use openidconnect::{
 use photon_join_proto::login::{LogInWithOidcRequest, NewSession, OidcRedirect};
 use photon_projects::users::OidcIdentity;
 use photon_records::unix_ms;
-use photon_runtime::{Secret, errors::chain};
+use photon_runtime::{Secret, advice::invalid_field, errors::chain};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tokio::{sync::Mutex, time::Instant};
@@ -268,7 +268,7 @@ impl Identity {
 fn parse_redirect(uri: &str) -> Result<RedirectUrl, Status> {
     let is_valid = uri.len() <= REDIRECT_URI_BYTES_MAX && http::is_protected(uri);
     RedirectUrl::new(uri.to_owned()).ok().filter(|_| is_valid).ok_or_else(|| {
-        Status::invalid_argument("redirect_uri: expected an https:// URL, or http:// on a loopback address")
+        invalid_field("redirect_uri", "expected an https:// URL, or http:// on a loopback address")
     })
 }
 

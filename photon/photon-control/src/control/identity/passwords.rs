@@ -4,7 +4,7 @@ use std::{ops::RangeInclusive, sync::Arc};
 
 use argon2::{Argon2, PasswordHash, PasswordHasher as _, PasswordVerifier as _};
 use metadata_store::Entity;
-use photon_runtime::Secret;
+use photon_runtime::{Secret, advice::invalid_field};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Semaphore, task::spawn_blocking};
 use tonic::Status;
@@ -45,7 +45,7 @@ impl NewPassword {
         } else {
             return Ok(Self { text: Secret::new(text), is_generated: false });
         };
-        Err(Status::invalid_argument(format!("{field}: {problem}")))
+        Err(invalid_field(field, problem))
     }
 
     /// Like [`Self::parse`], but an empty text gives a random password of 100 bits.

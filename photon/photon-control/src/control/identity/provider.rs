@@ -2,7 +2,7 @@
 
 use metadata_store::{Entity, Write};
 use photon_join_proto::cloud::{OidcSettings, SetProviderRequest};
-use photon_runtime::{SealingKeys, Secret, errors::chain, https::usable_roots};
+use photon_runtime::{SealingKeys, Secret, advice::invalid_field, errors::chain, https::usable_roots};
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
@@ -35,19 +35,19 @@ impl Provider {
         let issuer = text("issuer", &request.issuer, "")?;
         if !http::is_protected(&issuer) || issuer.contains(['?', '#', '@']) {
             let accepted = "an https:// URL without a query or credentials, or http:// on a loopback address";
-            return Err(Status::invalid_argument(format!("issuer: expected {accepted}")));
+            return Err(invalid_field("issuer", format!("expected {accepted}")));
         }
         let ca_pem = request.ca_pem.trim().to_owned();
         if ca_pem.contains("PRIVATE KEY")
             || (!ca_pem.is_empty() && usable_roots(ca_pem.as_bytes()).is_empty())
         {
-            return Err(Status::invalid_argument("ca_pem: expected only certificates, in PEM format"));
+            return Err(invalid_field("ca_pem", "expected only certificates, in PEM format"));
         }
         let scopes = request.scopes.iter().flat_map(|scopes| scopes.split([' ', ',']));
         let scopes = scopes.filter(|scope| !["", "openid"].contains(scope));
         let scopes: Vec<_> = scopes.map(|scope| text("scopes", scope, "")).collect::<Result<_, _>>()?;
         if scopes.len() > SCOPES_MAX {
-            return Err(Status::invalid_argument(format!("scopes: expected at most {SCOPES_MAX}")));
+            return Err(invalid_field("scopes", format!("expected at most {SCOPES_MAX}")));
         }
         Ok(Self {
             issuer,
@@ -65,9 +65,7 @@ impl Provider {
 fn text(field: &str, value: &str, default: &str) -> Result<String, Status> {
     let value = if value.trim().is_empty() { default } else { value.trim() };
     if !(1..=TEXT_BYTES_MAX).contains(&value.len()) || value.contains(char::is_control) {
-        return Err(Status::invalid_argument(format!(
-            "{field}: expected one line of 1 to {TEXT_BYTES_MAX} bytes"
-        )));
+        return Err(invalid_field(field, format!("expected one line of 1 to {TEXT_BYTES_MAX} bytes")));
     }
     Ok(value.to_owned())
 }

@@ -11,6 +11,7 @@ use photon_projects::{
     layout::control::{LOGIN_POLICY, SECOND_FACTORS},
     users::User,
 };
+use photon_runtime::advice::{ErrorDetail, Reason};
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
@@ -47,6 +48,11 @@ pub(super) fn key(user_id: &str) -> String {
     format!("{SECOND_FACTORS}{user_id}")
 }
 
+/// Clients of earlier releases recognize the error by the start of its message.
+fn next_step_error(reason: Reason, message: String) -> Status {
+    ErrorDetail::default().with_reason(reason).status(tonic::Code::FailedPrecondition, message)
+}
+
 impl Identity {
     pub(super) async fn check_second_factor(
         &self,
@@ -59,7 +65,7 @@ impl Identity {
         if factor.is_enabled {
             if !has_code {
                 let message = format!("{CODE_REQUIRED}: give your authenticator's code, or a recovery code");
-                return Err(Status::failed_precondition(message));
+                return Err(next_step_error(Reason::CodeRequired, message));
             }
             self.redeem_code(user, &request.code).await?;
         } else if factor.is_required || self.is_totp_required_of_all().await? {
@@ -68,7 +74,7 @@ impl Identity {
             }
             if !has_code || factor.sealed_secret.is_empty() {
                 let message = format!("{SETUP_REQUIRED}: this user must set up an authenticator");
-                return Err(Status::failed_precondition(message));
+                return Err(next_step_error(Reason::SetupRequired, message));
             }
             recovery_codes = self.confirm_totp(user, &request.code).await?;
         }

@@ -4,10 +4,11 @@ use std::{error::Error, fmt, time::Duration};
 
 use http::Uri;
 use photon_join_proto::cloud::AddChannelRequest;
-use photon_runtime::errors::chain;
+use photon_runtime::{advice::invalid_field, errors::chain};
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
+use tonic::Status;
 
 use super::{
     ledger::{Event, one_line},
@@ -45,22 +46,24 @@ impl fmt::Debug for Channel {
 }
 
 impl Channel {
-    pub(super) fn new(request: AddChannelRequest) -> Result<Self, String> {
+    pub(super) fn new(request: AddChannelRequest) -> Result<Self, Status> {
         let AddChannelRequest { name, url, secret, ca, from, to, user } = request;
         let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
         require(
             is_plain && (1..=63).contains(&name.len()),
-            "name: expected 1 to 63 letters, digits, - and _",
+            "name",
+            "expected 1 to 63 letters, digits, - and _",
         )?;
         for (field, value) in
             [("url", &url), ("secret", &secret), ("from", &from), ("to", &to.concat()), ("user", &user)]
         {
             require(
                 value.len() <= FIELD_BYTES_MAX,
-                &format!("{field}: expected at most {FIELD_BYTES_MAX} bytes"),
+                field,
+                &format!("expected at most {FIELD_BYTES_MAX} bytes"),
             )?;
         }
-        require(ca.len() <= CA_BYTES_MAX, &format!("ca: expected at most {CA_BYTES_MAX} bytes"))?;
+        require(ca.len() <= CA_BYTES_MAX, "ca", &format!("expected at most {CA_BYTES_MAX} bytes"))?;
         let (scheme, rest) = url.trim().split_once("://").unwrap_or_default();
         let channel = Self {
             url: format!("{}://{rest}", scheme.to_ascii_lowercase()),
@@ -75,29 +78,41 @@ impl Channel {
         Ok(channel)
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Status> {
         let uri = self.uri();
         let host = uri.host().unwrap_or_default();
         let has_scheme = SCHEMES.contains(&self.scheme());
         require(
             has_scheme && !host.is_empty(),
-            &format!("url: expected {}:// and a host", SCHEMES.join("://, ")),
+            "url",
+            &format!("expected {}:// and a host", SCHEMES.join("://, ")),
         )?;
         let authority = uri.authority().map_or("", |authority| authority.as_str());
-        require(!authority.contains('@'), "url: it must not contain a user or password")?;
-        require(authority == host || uri.port_u16().is_some(), "url: expected a port of at most 65535")?;
-        require(self.ca.is_empty() || !self.trusted().is_empty(), "ca: expected certificates in PEM")?;
-        require(!self.is_heartbeat() || self.secret.is_empty(), "secret: a heartbeat is not signed")?;
+        require(!authority.contains('@'), "url", "it must not contain a user or password")?;
+        require(authority == host || uri.port_u16().is_some(), "url", "expected a port of at most 65535")?;
+        require(self.ca.is_empty() || !self.trusted().is_empty(), "ca", "expected certificates in PEM")?;
+        require(!self.is_heartbeat() || self.secret.is_empty(), "secret", "a heartbeat is not signed")?;
         if !self.is_mail() {
             let is_unset = self.from.is_empty() && self.to.is_empty() && self.user.is_empty();
-            return require(is_unset, "from, to and user need an smtp:// or smtps:// URL");
+            return require(is_unset, "from", "needs an smtp:// or smtps:// URL, as do to and user");
         }
         let has_recipients = (1..=RECIPIENTS_MAX).contains(&self.to.len());
-        require(has_recipients, &format!("to: expected 1 to {RECIPIENTS_MAX} addresses"))?;
-        require(self.user.is_empty() == self.secret.is_empty(), "user and password must be given together")?;
+        require(has_recipients, "to", &format!("expected 1 to {RECIPIENTS_MAX} addresses"))?;
+        require(
+            self.user.is_empty() == self.secret.is_empty(),
+            "user",
+            "must be given together with a password",
+        )?;
         let needs_tls = !self.user.is_empty() || !self.ca.is_empty();
-        require(!(needs_tls && self.is_plain_mail()), "user and ca need TLS: use smtp:// or smtps://")?;
-        mail::compose(self, &Event::default()).map(drop).map_err(|error| error.to_string())
+        require(
+            !(needs_tls && self.is_plain_mail()),
+            "user",
+            "needs TLS, as does ca: use smtp:// or smtps://",
+        )?;
+        let check =
+            |field, text| mail::mailbox(text).map(drop).map_err(|defect| invalid_field(field, defect));
+        check("from", &self.from)?;
+        self.to.iter().try_for_each(|recipient| check("to", recipient))
     }
 
     fn is_mail(&self) -> bool {
@@ -152,12 +167,14 @@ impl Channel {
     }
 }
 
-fn require(condition: bool, message: &str) -> Result<(), String> {
-    if condition { Ok(()) } else { Err(message.to_owned()) }
+fn require(condition: bool, field: &str, description: &str) -> Result<(), Status> {
+    if condition { Ok(()) } else { Err(invalid_field(field, description)) }
 }
 
 #[cfg(test)]
 mod tests {
+    use photon_runtime::advice::ErrorDetail;
+
     use photon_join_proto::cloud::Problem;
 
     use super::{super::ledger::Ledger, *};
@@ -198,7 +215,7 @@ mod tests {
             (AddChannelRequest { name: "a/b".to_owned(), ..webhook("https://example.org") }, "name"),
         ] {
             let error = Channel::new(request).unwrap_err();
-            assert!(error.starts_with(field), "{error}");
+            assert_eq!(ErrorDetail::of(&error).field, field, "{error}");
         }
     }
 

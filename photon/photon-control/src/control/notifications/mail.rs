@@ -37,7 +37,7 @@ pub(super) async fn send(channel: &Channel, event: &Event) -> Result<(), BoxErro
     let port = uri.port_u16().unwrap_or(default_port);
     // The builder is named for its default, which is to use no TLS.
     let mut transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host).port(port).tls(tls);
-    let sender = mailbox("from", &channel.from)?.email;
+    let sender = mailbox(&channel.from)?.email;
     let host_name = machine::host().unwrap_or_default();
     transport = transport.hello_name(hello_name(uri.path().trim_matches('/'), &host_name, sender.domain()));
     if !channel.user.is_empty() {
@@ -60,12 +60,12 @@ fn hello_name(configured: &str, host: &str, sender_domain: &str) -> ClientId {
 }
 
 pub(super) fn compose(channel: &Channel, event: &Event) -> Result<Message, BoxError> {
-    let from = mailbox("from", &channel.from)?;
+    let from = mailbox(&channel.from)?;
     let domain = from.email.domain().to_owned();
     let mut message = Message::builder().from(from).subject(event.title());
     message = message.message_id(Some(format!("<{}@{domain}>", event.id)));
     for recipient in &channel.to {
-        message = message.to(mailbox("to", recipient)?);
+        message = message.to(mailbox(recipient)?);
     }
     for (name, value) in [
         ("X-Photon-Event", &*event.event),
@@ -88,8 +88,8 @@ pub(super) fn compose(channel: &Channel, event: &Event) -> Result<Message, BoxEr
     Ok(message.header(MimeVersion::default()).header(ContentType::TEXT_PLAIN).body(body)?)
 }
 
-fn mailbox(field: &str, text: &str) -> Result<Mailbox, String> {
-    text.trim().parse().map_err(|_invalid| format!("{field}: {text:?} is not a mail address"))
+pub(super) fn mailbox(text: &str) -> Result<Mailbox, String> {
+    text.trim().parse().map_err(|_invalid| format!("{text:?} is not a mail address"))
 }
 
 #[cfg(test)]

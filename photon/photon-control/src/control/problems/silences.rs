@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use metadata_store::{Entity, MetadataStore, StoreError, Version, encode};
 use photon_join_proto::cloud::{CreateSilenceRequest, Problem, Silence};
 use photon_projects::layout::control::SILENCES;
+use photon_runtime::advice::{invalid_field, invalid_request};
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
@@ -68,12 +69,10 @@ impl Silences {
     ) -> Result<Vec<Silence>, Status> {
         let CreateSilenceRequest { kind, subject, lifetime_s, comment } = request;
         if *lifetime_s > LIFETIME_S_MAX {
-            return Err(Status::invalid_argument("a silence lasts at most 30 days"));
+            return Err(invalid_request("lifetime_s", "a silence lasts at most 30 days"));
         }
         if comment.len() > COMMENT_BYTES_MAX {
-            return Err(Status::invalid_argument(format!(
-                "comment: expected at most {COMMENT_BYTES_MAX} bytes"
-            )));
+            return Err(invalid_field("comment", format!("expected at most {COMMENT_BYTES_MAX} bytes")));
         }
         self.entries.retain(|_, silence| is_active(silence, now_ms));
         let mut created = Vec::new();

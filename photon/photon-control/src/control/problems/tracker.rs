@@ -5,7 +5,7 @@ mod tests;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use photon_join_proto::cloud::Problem;
+use photon_join_proto::cloud::{Fix, Problem};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -64,6 +64,9 @@ struct SavedProblem {
     message: String,
     fix: String,
     since_unix_ms: u64,
+    /// The next run of the checks adds them again.
+    #[serde(skip)]
+    fixes: Vec<Fix>,
 }
 
 impl Tracker {

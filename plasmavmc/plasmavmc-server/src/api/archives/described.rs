@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::FutureExt as _;
-use photon_runtime::errors::chain;
+use photon_runtime::{advice::invalid_field, errors::chain};
 use plasmavmc_proto::v1::{RestoreOutcome, RestoreSpec};
 use tonic::Status;
 use uuid::Uuid;
@@ -35,8 +35,8 @@ impl Api {
         spec: &RestoreSpec,
         node: &str,
     ) -> Result<Box<RestorePlan>, Status> {
-        let saved: Description = serde_json::from_str(&spec.description)
-            .map_err(|error| Status::invalid_argument(format!("description: {error}")))?;
+        let saved: Description =
+            serde_json::from_str(&spec.description).map_err(|error| invalid_field("description", error))?;
         let project = saved.project.clone();
         let is_copy = !spec.new_name.is_empty();
         let id = if is_copy { Uuid::now_v7() } else { parse_id(&spec.id)? };

@@ -42,6 +42,8 @@ INVALID = {
     "PreserveVersion": "expected the record of an object version",
 }
 ENDLESS = {"Watch"}
+# The services whose errors have another form than `photon.advice.v1.ErrorDetail`.
+OWN_ERRORS = {"flaredb", "chainfire"}
 
 PKI = Path(sys.argv[1])
 REMOTE = sys.argv[2]
@@ -110,6 +112,10 @@ def without(message, path):
     return message
 
 
+def names_field(outcome: Outcome) -> bool:
+    return any(detail["debug"].get("field") for detail in outcome.details)
+
+
 def check_call(call, totals):
     """Yields the differences between a call and its documentation."""
     content = call.operation["requestBody"]["content"]
@@ -134,6 +140,8 @@ def check_call(call, totals):
         # A refusal that the whole example gets too has another cause than the missing field.
         if refusal.status not in (400, 404, 409) or refusal == outcome:
             yield f"without {field}: {refusal}; with it: {outcome}"
+        elif refusal.code == "invalid_argument" and call.service not in OWN_ERRORS and not names_field(refusal):
+            yield f"without {field}, its error names no field: {refusal}"
     totals["examples"] += 1
     totals["successful examples"] += outcome == Outcome(200)
     totals["refused omissions"] += len(refusals)
