@@ -153,7 +153,8 @@ mod tests {
 
     #[test]
     fn recording_releases_the_level_and_no_internal_crate() {
-        let metadata = MetadataCommand::new().no_deps().exec().unwrap();
+        let mut metadata = MetadataCommand::new().no_deps().exec().unwrap();
+        metadata.packages.retain(|package| ["flaredb-client", "xtask"].contains(&package.name.as_str()));
         let dir = TempDir::new().unwrap();
         let root = dir.path();
         for (file, text) in [(CRATES_FILE, ""), (LEVEL_FILE, "12\n"), (LEVELS_SOURCE, &levels("NEW", 14))] {
@@ -168,6 +169,6 @@ mod tests {
 
         assert_eq!(check(root, &metadata).unwrap(), [""; 0]);
         assert_eq!(read(root, LEVEL_FILE).unwrap(), "14\n");
-        assert!(!crates(root).unwrap().contains("xtask"));
+        assert_eq!(read(root, CRATES_FILE).unwrap(), "flaredb-client\n");
     }
 }
