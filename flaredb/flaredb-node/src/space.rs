@@ -58,6 +58,8 @@ const BALLAST_DISK_DIVISOR: u64 = 6;
 /// larger disks RocksDB alone schedules compactions: small steps would cost more than they save, and a large
 /// step could fill the disk.
 const SMALL_DISK_BYTES: u64 = 2 << 30;
+/// Fewer free inodes count as none, because releasing the ballast and failed writes free a few.
+const INODES_MIN: u64 = 32;
 
 /// The free and total space of a disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -90,6 +92,12 @@ impl Disk {
         let block_bytes = stats.fragment_size();
         let bytes = |blocks: u64| blocks.saturating_mul(block_bytes);
         Ok(DiskUsage { free_bytes: bytes(stats.blocks_available()), total_bytes: bytes(stats.blocks()) })
+    }
+
+    /// Whether the inodes are used up. File systems that allocate inodes on demand report a total of 0.
+    fn lacks_inodes(&self) -> bool {
+        nix::sys::statvfs::statvfs(&self.dir)
+            .is_ok_and(|stats| stats.files() > 0 && stats.files_available() < INODES_MIN)
     }
 
     /// Returns the data directory.
@@ -229,6 +237,13 @@ impl SpaceMonitor {
 
     /// Returns why this node is short of space, or `None` if it is not.
     fn shortage_reason(&self, was_short: bool) -> Option<String> {
+        // The kernel reports exhausted inodes and exhausted blocks with the same error.
+        if self.is_blocked() && self.disk.lacks_inodes() {
+            let dir = self.disk.dir.display();
+            return Some(format!(
+                "the file system of {dir} has run out of inodes: delete files that are not needed"
+            ));
+        }
         if self.space.log_waits() {
             return Some("the disk of the Raft log is full".to_owned());
         }

@@ -2,7 +2,9 @@
 //! automatically.
 
 use std::{
+    fs::File,
     net::SocketAddr,
+    process::Command,
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
@@ -93,6 +95,40 @@ async fn full_node_rejects_writes_serves_reads_and_recovers() {
     disk.free();
     assert_writes_resume(&client, Instant::now()).await;
     wait_until_ready(&node).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
+async fn exhausted_inodes_are_named() {
+    let cloud = Cloud::new();
+    let disk = Disk::of_mib(400);
+    let node = start(&cloud, &disk, 1, &[free_address()], 16 << 20).await;
+    wait_until_ready(&node).await;
+    let client = cloud.client([&node]);
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
+    let limit_inodes = |count: u32| {
+        let options = format!("remount,nr_inodes={count}");
+        assert!(Command::new("mount").args(["-o", &options]).arg(disk.path()).status().unwrap().success());
+    };
+    limit_inodes(200);
+    let filler = (0..).take_while(|index| File::create(disk.path().join(index.to_string())).is_ok());
+    assert!(filler.count() > 0);
+
+    // Only a new log segment or table needs an inode.
+    let write = async {
+        for index in 0_u32.. {
+            client.cas_put("notes", index.to_string(), vec![7; 500_000], 0).await.ok();
+        }
+    };
+    let reason = tokio::select! {
+        reason = wait_for_low_space(&node) => reason,
+        () = write => unreachable!(),
+    };
+
+    assert!(reason.contains("has run out of inodes"), "{reason}");
+    limit_inodes(1_000);
+    assert_writes_resume(&client, Instant::now()).await;
     node.stop().await;
 }
 
