@@ -94,6 +94,11 @@ mod tests {
     use super::*;
 
     #[test]
+    fn advice_in_messages_fits_the_command_line() {
+        photon_advice_check::Checker::new(Cli::command()).assert_workspace();
+    }
+
+    #[test]
     fn cli_definition_is_valid() {
         Cli::command().debug_assert();
     }

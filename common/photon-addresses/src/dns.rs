@@ -211,6 +211,6 @@ fn report(problems: &[String], notice: &Condition) {
     tracing::warn!(problem = first, count = problems.len(), "DNS names were not published");
     notice.warn(
         format!("{} of the DNS names cannot be published: {first}", problems.len()),
-        "create the zone, or change the resource's --dns-name",
+        "create the zone, or change the resource's DNS name",
     );
 }

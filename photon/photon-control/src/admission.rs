@@ -200,7 +200,7 @@ async fn check_reachable(address: IpAddr) -> Result<(), Status> {
     for port in PROBED_PORTS {
         if !matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect((address, port))).await, Ok(Ok(_))) {
             return Err(Status::failed_precondition(format!(
-                "the cloud cannot reach this node at {address}, TCP port {port}; open the ports between nodes (ports.md) in the firewall, or correct --address"
+                "the cloud cannot reach this node at {address}, TCP port {port}; open the ports between nodes (ports.md) in the firewall, or correct `photon up --address`"
             )));
         }
     }

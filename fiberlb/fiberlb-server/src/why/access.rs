@@ -79,7 +79,8 @@ impl Route {
         let filters_clients = !handling.allowed_cidrs.is_empty()
             || rules.any(|rule| !rule.allowed_cidrs.is_empty() || !rule.denied_cidrs.is_empty());
         if is_node && filters_clients {
-            let message = format!("{message}, but other clients may be refused; check one with --from");
+            let message =
+                format!("{message}, but other clients may be refused; check one with `photon why --from`");
             return Layer::AccessRule.step(Outcome::Warning, message);
         }
         Layer::AccessRule.ok(message)

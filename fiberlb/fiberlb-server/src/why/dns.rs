@@ -57,7 +57,7 @@ pub(super) fn check(
         Source::Unavailable(reason) => Layer::Dns.unknown(reason),
         Source::Resolver(name) if addresses.is_empty() => Layer::Dns.unknown(format!(
             "{} is not hosted here, and the node's resolver finds no address; point it at {}, or skip DNS with \
-             --address",
+             `photon why --address`",
             subject(name),
             list(address::published(site, nodes))
         )),

@@ -224,7 +224,7 @@ impl Placement for PlacementApi {
         let model = self.survey().await?.model.with_scheme(Scheme { code, is_recorded: true, converts_all });
         let problem = match model.obstacle() {
             _ if !converts_all && model.scheme_weakens_data() => Some(
-                "stored objects would tolerate fewer failures of nodes or zones; accept that with --reduce-redundancy",
+                "stored objects would tolerate fewer failures of nodes or zones; accept that with: photon storage scheme SCHEME --reduce-redundancy",
             ),
             Some(Obstacle::Space) => Some("stored objects would not fit; add disks, or delete objects"),
             Some(Obstacle::Upgrade) => {

@@ -149,7 +149,7 @@ fn block_status(error: &BlockError) -> Status {
 fn object_status(error: &ObjectError) -> Status {
     match error {
         ObjectError::BucketNameTaken(name) => Status::already_exists(format!(
-            "the name {name} belongs to another project; choose one with --as"
+            "the name {name} belongs to another project; choose one with `photon restore --as`"
         )),
         ObjectError::QuotaExceeded(..) => Status::resource_exhausted(error.to_string()),
         ObjectError::ObjectLockDisabled | ObjectError::ReservedKey | ObjectError::ClaimLost => {

@@ -3,12 +3,13 @@
 use std::{collections::BTreeSet, fs, path::Path};
 
 use clap::{Arg, Command, FromArgMatches as _};
+use photon_advice_check::Checker;
 
 use super::{
-    command, help,
+    command, duration, help,
     verbs::{self, Effect},
 };
-use crate::{cli::Cli, selection::is_cloud_wide};
+use crate::{cli::Cli, invocation::Invocation, selection::is_cloud_wide};
 
 const SCENARIO_COMMANDS: &str = "../../xtask/photon-e2e/src/scenarios/selection/commands.txt";
 
@@ -161,6 +162,31 @@ fn selection_scenario_runs_every_changing_command() {
         });
         is_covered || command.has_subcommands() || verbs::effect(command.get_name()) == Some(Effect::Reads)
     });
+}
+
+fn advice_checker() -> Checker {
+    Checker::with_rule(command(), |command, matches, args| {
+        duration::require_units(&Invocation::new(command, matches), args).map_err(|misuse| misuse.0)
+    })
+}
+
+#[test]
+fn advice_in_messages_fits_the_command_line() {
+    advice_checker().assert_workspace();
+}
+
+#[test]
+fn planted_advice_is_refused() {
+    let mut checker = advice_checker();
+    assert_eq!(checker.check_message("run: photon storage disk drain {id} --reduce-redundancy"), [""; 0]);
+    for message in [
+        "accept that with: photon node drain {name} --reduce-redundancy",
+        "update the units: photon install",
+        "run: photon vm move web --mode slowly",
+        "run: photon dns record create example.org www A 192.0.2.1 --ttl 60",
+    ] {
+        assert_eq!(checker.check_message(message).len(), 1, "{message}");
+    }
 }
 
 /// Collects the fields of serializable structs that lack a conventional name.

@@ -222,8 +222,9 @@ impl TenantView {
             .get(&network)
             .filter(|network| network.physical.is_none() && network.lan.is_none())?;
         let name = name_or_id(&record.name, network);
-        let reason =
-            format!("external network {name} has no uplink, because it was created without --physical");
+        let reason = format!(
+            "external network {name} has no uplink, because it was created without a physical network"
+        );
         Some(Blocker::new(reason, None))
     }
 }

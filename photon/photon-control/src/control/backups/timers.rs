@@ -127,7 +127,7 @@ impl Timers {
             }
             if !result.gaps.is_empty() {
                 let message = format!("the last backup lacks {}", result.gaps);
-                let fix = "repair that data, or schedule again with --exclude";
+                let fix = "repair that data, or schedule again with `photon backup schedule --exclude`";
                 problems.push(warning("backup-incomplete", name, message, fix));
             }
             if schedule.paused {

@@ -81,8 +81,10 @@ impl Silences {
             .filter(|problem| selects(kind, &problem.kind) && selects(subject, &problem.subject))
         {
             if is_error(problem) && *lifetime_s == 0 {
-                let message =
-                    format!("{} is an error, so its silence must expire; add --expires-in", problem.id);
+                let message = format!(
+                    "{} is an error, so its silence must expire; use `photon silence create --expires-in`",
+                    problem.id
+                );
                 return Err(Status::failed_precondition(message));
             }
             let silence = Silence {

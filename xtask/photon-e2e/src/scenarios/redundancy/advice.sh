@@ -21,7 +21,8 @@ as laptop "${login[@]:1}"
 photon secret replace ca --yes
 eventually fails as laptop node list
 read -ra login < <(photon login --print)
-prints 'had another CA' eval 'as laptop "${login[@]:1}" 2>&1'
+as laptop "${login[@]:1}" 2> login.log
+grep 'had another CA' login.log
 prints n2 as laptop node list
 
 # Another CA at another address is another cloud.
