@@ -79,9 +79,9 @@ impl Networks {
     /// Deletes a port that was created for an instance, or releases one that was claimed.
     pub(crate) async fn discard(&self, port: &Port) -> Result<(), Status> {
         if port.device_owner == DEVICE_OWNER {
-            return self.delete_port(&port.project_id, &port.id).await;
+            return self.provider().delete_port(&port.project_id, &port.id).await;
         }
-        ignore_not_found(self.release(&port.project_id, parse_field("port", &port.id)?).await)
+        ignore_not_found(self.provider().release_port(&port.project_id, parse_field("port", &port.id)?).await)
     }
 
     /// Describes the instance's ports that are known not to exist.
