@@ -53,8 +53,11 @@ impl DryRun {
 }
 
 fn with<T>(action: impl FnOnce(&mut DryRun) -> T) -> Option<T> {
-    let dry_run = CURRENT.try_with(|scope| scope.dry_run.clone()).ok()??;
-    Some(action(&mut dry_run.lock()))
+    match CURRENT.try_with(|scope| scope.dry_run.clone()) {
+        Ok(dry_run) => Some(action(&mut dry_run?.lock())),
+        // A task spawned without `propagate` is still in the dry run, but has no access to its state.
+        Err(_no_scope) => photon_grpc::dry_run::is_active().then(|| action(&mut DryRun::default())),
+    }
 }
 
 /// Whether the current call is only being checked.
