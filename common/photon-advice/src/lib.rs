@@ -1,7 +1,7 @@
 //! The structure of errors and fixes, which front ends read instead of their text.
 //!
 //! An [`ErrorDetail`] travels in the details of a gRPC status. A [`Fix`] is a kind and its arguments, from which
-//! the suggested command is formatted. This crate is internal. Other crates use it as `photon_runtime::advice`.
+//! the suggested command is formatted. `photon-runtime` exports this crate as `advice`, so its API is released.
 //!
 //! # Invariants
 //! - The server's code chooses a fix's kind. A user's text is only ever the value of an argument.
