@@ -19,14 +19,26 @@ pub struct VerifyCursor {
     key: Vec<u8>,
 }
 
+const STALE: &str = "Stale file handle";
+/// The texts of `EIO`, and of `EUCLEAN`, `EBADMSG` and `ESTALE`, which damaged ext4, XFS and NFS return.
+const READ_ERRORS: [&str; 4] = ["Input/output error", "Structure needs cleaning", "Bad message", STALE];
+
+/// Whether an error's description is of a read that the disk or its file system failed. This leaves the file's
+/// contents unknown. A lack of memory, descriptors or permission is no such error.
+pub fn is_read_error(description: &str) -> bool {
+    READ_ERRORS.iter().any(|text| description.contains(text))
+}
+
 /// RocksDB's message, if it reports a corrupt, unreadable or missing file.
 fn damage(error: &rocksdb::Error) -> Option<&str> {
     let message: &str = error.as_ref();
     let is_read = ["While pread", "While reading", "for random read", "for sequentially reading"]
         .iter()
         .any(|operation| message.contains(operation));
-    let is_lost = message.contains("Input/output error") || message.contains("No such file or directory");
-    (error.kind() == ErrorKind::Corruption || (is_read && is_lost)).then_some(message)
+    let is_lost = is_read_error(message) || message.contains("No such file or directory");
+    // For `ESTALE`, RocksDB names neither the operation nor the file.
+    let is_stale = message.contains(STALE);
+    (error.kind() == ErrorKind::Corruption || is_stale || (is_read && is_lost)).then_some(message)
 }
 
 /// Rejects SST files without a `CURRENT` file, because RocksDB would create an empty database and delete

@@ -26,6 +26,7 @@ use std::{
     time::Duration,
 };
 
+use flaredb_engine::is_read_error;
 use flaredb_raft::RaftDir;
 use tokio::sync::watch;
 
@@ -87,11 +88,6 @@ pub(crate) struct Repair {
     is_active: AtomicBool,
     /// Whether this process runs with an empty database in place of the damaged one.
     lacks_state: AtomicBool,
-}
-
-/// Whether a description is of a failed read, which leaves the file's contents unknown.
-fn is_read_error(description: &str) -> bool {
-    description.contains("Input/output error")
 }
 
 impl Repair {

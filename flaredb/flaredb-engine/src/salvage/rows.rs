@@ -8,7 +8,7 @@ use flaredb_proto::prefix_end;
 use rocksdb::{ColumnFamily, DB, DBRawIterator, ErrorKind, LiveFile, WriteBatch};
 
 use super::{SalvageError, view::Views};
-use crate::{Engine, engine::FAMILIES};
+use crate::{Engine, engine::FAMILIES, is_read_error};
 
 const BATCH_BYTES: usize = 1 << 20;
 /// The end of a damaged block is located to this many bytes of a key.
@@ -154,8 +154,8 @@ fn seek<'a>(
 
 /// Whether the error is the table's fault, unlike a lack of memory or of file descriptors.
 fn is_damage(error: &rocksdb::Error) -> bool {
-    let causes = ["Input/output error", "No such file", "Bad message", "Structure needs cleaning"];
-    error.kind() != ErrorKind::IOError || causes.iter().any(|cause| error.as_ref().contains(cause))
+    let message: &str = error.as_ref();
+    error.kind() != ErrorKind::IOError || is_read_error(message) || message.contains("No such file")
 }
 
 /// Returns the first key after `start` from which `is_inside` is false, or a slightly later one.

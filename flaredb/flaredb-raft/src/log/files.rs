@@ -15,6 +15,8 @@ use crate::{
 
 /// The error number of an unreadable sector.
 pub(super) const EIO: i32 = 5;
+/// `EIO`, and `EBADMSG`, `ESTALE` and `EUCLEAN`, which damaged file systems return.
+const READ_ERRORS: [i32; 4] = [EIO, 74, 116, 117];
 
 type RealHandle = <DefaultFileSystem as FileSystem>::Handle;
 type RealReader = <DefaultFileSystem as FileSystem>::Reader;
@@ -47,7 +49,9 @@ impl Files {
     pub(super) fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         match self {
             Self::Real(_) => std::fs::read(path).map_err(|error| match error.raw_os_error() {
-                Some(EIO) => damaged(format_args!("cannot read {}: {error}", path.display())),
+                Some(number) if READ_ERRORS.contains(&number) => {
+                    damaged(format_args!("cannot read {}: {error}", path.display()))
+                }
                 _ => error,
             }),
             Self::Simulated(disk) => {

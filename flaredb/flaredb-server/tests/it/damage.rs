@@ -5,10 +5,12 @@ mod cluster;
 mod copies;
 mod repairs;
 
-use std::{fs, path::PathBuf};
+use std::{fs, io, path::PathBuf};
 
 use flaredb_client::Error;
 use flaredb_server::Config;
+use futures::future::join_all;
+use nix::errno::Errno;
 
 use self::cluster::Cluster;
 use crate::{
@@ -199,6 +201,45 @@ async fn single_node_resumes_after_passing_read_errors() {
 
     cluster.write(1, "after").await;
     cluster.assert_complete().await;
+}
+
+#[tokio::test]
+async fn passing_errors_of_a_file_system_are_treated_like_eio() {
+    let check = async |pattern: &str, errno: Errno| {
+        let mut cluster = Cluster::start(1, |config| {
+            flush_often(config);
+            scrub_often(config);
+        })
+        .await;
+        cluster.write(1, MARKER).await;
+        cluster.wait_for_flush(0).await;
+        let reason = if pattern == ".sst" {
+            // A running node has the table in its cache.
+            cluster.kill(0).await;
+            cluster.fail_reads_with(0, pattern, errno);
+            cluster.spawn(0);
+            let log = cluster.wait_for_failure(0).await;
+            assert!(log.contains("the replica is damaged or unreadable"), "{errno}: {log}");
+            cluster.end_read_errors(0);
+            cluster.spawn(0);
+            log
+        } else {
+            cluster.fail_reads_with(0, pattern, errno);
+            let reason = cluster.quarantine_reason(0).await;
+            cluster.end_read_errors(0);
+            reason
+        };
+
+        let expected = io::Error::from(errno).to_string();
+        assert!(reason.contains(expected.split(" (").next().unwrap()), "{errno}: {reason}");
+
+        cluster.write(1, "after").await;
+        cluster.assert_complete().await;
+        assert!(!cluster.path(0, "damaged").exists(), "{errno}");
+    };
+
+    let errors = [Errno::EUCLEAN, Errno::EBADMSG, Errno::ESTALE];
+    join_all(errors.into_iter().flat_map(|errno| [check(".sst", errno), check(".raftlog", errno)])).await;
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use flaredb_client::{Error, RdbClient, Swap};
 use flaredb_proto::v1::NamespaceMode;
 use flaredb_server::Config;
 use futures::{TryStreamExt as _, future::try_join_all};
+use nix::errno::Errno;
 use photon_testkit::TIMEOUT;
 use tokio::{
     process::Command,
@@ -111,16 +112,20 @@ impl Cluster {
         self.log(node)
     }
 
-    /// The file that makes reads fail. It holds a part of the affected paths.
+    /// The file that makes reads fail. It holds an error number and a part of the affected paths.
     fn read_fault(&self, node: usize) -> PathBuf {
         self.cloud.path(&format!("{node}.fail"))
     }
 
     /// Fails reads of the tables and log files whose paths contain `pattern`. No file changes.
     pub(super) fn fail_reads(&self, node: usize, pattern: &str) {
+        self.fail_reads_with(node, pattern, Errno::EIO);
+    }
+
+    pub(super) fn fail_reads_with(&self, node: usize, pattern: &str, errno: Errno) {
         // The node must never see the file empty, because an empty pattern matches every path.
         let staged = self.read_fault(node).with_extension("new");
-        fs::write(&staged, pattern).unwrap();
+        fs::write(&staged, format!("{}:{pattern}", errno as i32)).unwrap();
         fs::rename(staged, self.read_fault(node)).unwrap();
     }
 

@@ -1,5 +1,6 @@
-// Preloaded before libc. While the file that FAIL_READS names exists, reads of tables and log files fail with EIO
-// if their paths contain that file's contents. With a leading "+", only reads at an offset above 0 fail.
+// Preloaded before libc. While the file that FAIL_READS names exists, reads of tables and log files fail. The file
+// holds an error number, a colon, and a part of the affected paths. If that part starts with "+", only reads at an
+// offset above 0 fail.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
@@ -19,14 +20,16 @@ static int fails(int fd, off64_t offset) {
     if (fault < 0) {
         return 0;
     }
-    char pattern[4096] = {0};
+    char contents[4096] = {0};
     char path[4096] = {0};
     char link[64];
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    int is_known = syscall(SYS_read, fault, pattern, sizeof pattern - 1) >= 0;
+    int is_known = syscall(SYS_read, fault, contents, sizeof contents - 1) >= 0;
     is_known = is_known && readlink(link, path, sizeof path - 1) > 0;
     close(fault);
-    errno = EIO;
+    char *pattern;
+    errno = (int)strtol(contents, &pattern, 10);
+    pattern++;
     int spares_start = pattern[0] == '+';
     int is_data = is_known && (ends_with(path, ".sst") || ends_with(path, ".raftlog"));
     return is_data && strstr(path, pattern + spares_start) && (offset > 0 || !spares_start);
