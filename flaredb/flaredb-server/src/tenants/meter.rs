@@ -3,13 +3,16 @@
 //! A request takes slots of its project, waits until the project's earlier requests are paid for, and then
 //! takes slots that all projects share. So a project that is over its rate holds nothing that others need.
 //! Responses are charged afterwards, and the slots bound that debt.
+//!
+//! Watches get only the rate that requests leave. A watch waits until everything is paid for, but a request
+//! never waits for the debt of watches.
 
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::{
-    sync::{Mutex as FifoMutex, OwnedSemaphorePermit, Semaphore},
+    sync::{Mutex as FifoMutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore},
     time::{Instant, sleep_until},
 };
 
@@ -42,9 +45,18 @@ pub(super) struct Meter {
     queue_kib: Arc<Semaphore>,
     /// Held by the request that starts next.
     head: FifoMutex<()>,
-    /// When the rate has covered all units charged so far.
-    paid_at: Mutex<Instant>,
+    /// Held by the one watch that reads, so that watches never queue for the slots of requests.
+    watch: Arc<FifoMutex<()>>,
+    paid_at: Mutex<PaidAt>,
     compaction: FifoMutex<()>,
+}
+
+/// When the rate has covered the units charged so far.
+#[derive(Debug, Clone, Copy)]
+struct PaidAt {
+    requests: Instant,
+    /// Requests and watches together.
+    all: Instant,
 }
 
 /// Lets a request run until it is dropped. The default is that of an operator or a service, and does nothing.
@@ -56,6 +68,7 @@ struct MemberTurn {
     meter: Arc<Meter>,
     units_per_second: u32,
     _permits: [OwnedSemaphorePermit; 3],
+    watch: Option<OwnedMutexGuard<()>>,
 }
 
 impl Lanes {
@@ -77,7 +90,8 @@ impl Meter {
             lanes: Lanes::new(PROJECT_SLOTS),
             queue_kib: Arc::new(Semaphore::new(QUEUE_KIB as usize)),
             head: FifoMutex::default(),
-            paid_at: Mutex::new(burst_start()),
+            watch: Arc::default(),
+            paid_at: Mutex::new(PaidAt { requests: burst_start(), all: burst_start() }),
             compaction: FifoMutex::default(),
         }
     }
@@ -92,27 +106,39 @@ impl Meter {
         let memory = Arc::clone(&self.queue_kib)
             .try_acquire_many_owned(saturate(work.bytes.div_ceil(1 << 10)))
             .map_err(|_full| RequestError::Busy { what: "KiB of this project's writes", limit: QUEUE_KIB })?;
+        let mut watch = None;
+        if work.is_watch {
+            watch = Some(Arc::clone(&self.watch).lock_owned().await);
+            self.repay(|paid_at| paid_at.all).await;
+        }
         let project_slots = self.lanes.enter(work).await?;
         let head = self.head.lock().await;
-        while let Some(paid_at) = self.debt_end() {
-            sleep_until(paid_at).await;
-        }
-        self.charge(work.units, units_per_second);
+        self.repay(|paid_at| paid_at.requests).await;
+        self.charge(work.units, units_per_second, work.is_watch);
         drop(head);
         let node_slots = node_lanes.enter(work).await?;
         let permits = [memory, project_slots, node_slots];
-        Ok(Turn(Some(MemberTurn { meter: self, units_per_second, _permits: permits })))
+        Ok(Turn(Some(MemberTurn { meter: self, units_per_second, _permits: permits, watch })))
     }
 
-    fn debt_end(&self) -> Option<Instant> {
-        let paid_at = *self.paid_at.lock();
-        (paid_at > Instant::now()).then_some(paid_at)
+    /// Waits until one of the two debts is paid. It may grow meanwhile.
+    async fn repay(&self, debt_end: fn(PaidAt) -> Instant) {
+        loop {
+            let paid_at = debt_end(*self.paid_at.lock());
+            if paid_at <= Instant::now() {
+                return;
+            }
+            sleep_until(paid_at).await;
+        }
     }
 
-    fn charge(&self, units: usize, units_per_second: u32) {
+    fn charge(&self, units: usize, units_per_second: u32, is_watch: bool) {
         let cost = Duration::from_secs(saturate(units).into()) / units_per_second.max(1);
         let mut paid_at = self.paid_at.lock();
-        *paid_at = burst_start().max(*paid_at) + cost;
+        paid_at.all = burst_start().max(paid_at.all) + cost;
+        if !is_watch {
+            paid_at.requests = burst_start().max(paid_at.requests) + cost;
+        }
     }
 }
 
@@ -125,7 +151,7 @@ impl Turn {
     /// Charges for the records that were read, and for their size.
     pub(crate) fn charge(&self, records: usize, bytes: impl FnOnce() -> usize) {
         if let Some(turn) = &self.0 {
-            turn.meter.charge(response_units(records, bytes()), turn.units_per_second);
+            turn.meter.charge(response_units(records, bytes()), turn.units_per_second, turn.watch.is_some());
         }
     }
 
@@ -156,7 +182,8 @@ fn saturate(number: usize) -> u32 {
 mod tests {
     use std::iter;
 
-    use futures::FutureExt as _;
+    use futures::{FutureExt as _, future::join_all};
+    use tokio::time::sleep;
 
     use super::*;
 
@@ -175,6 +202,31 @@ mod tests {
 
             assert_eq!(projects.map(|turns| turns.len()), [expected, expected, 0]);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn watches_share_the_rate_and_delay_no_request() {
+        const RATE: u32 = 100;
+        let node = Lanes::new(NODE_SLOTS);
+        let meter = Arc::new(Meter::new());
+        let started_at = Instant::now();
+        let watch = async || {
+            let turn = Arc::clone(&meter).wait(&node, Work::events(), RATE).await.unwrap();
+            // With the turn's own unit, this takes a second to repay.
+            turn.charge(0, || 99 * 4_096);
+        };
+        let requests = async {
+            for _ in 0..100 {
+                sleep(Duration::from_millis(100)).await;
+                let turn = Arc::clone(&meter).wait(&node, Work::get(5), RATE).now_or_never();
+                assert!(turn.is_some(), "a request had to wait");
+            }
+        };
+
+        tokio::join!(join_all((0..30).map(|_| watch())), requests);
+
+        // The last watch starts once 29 watches and the 500 units of the requests are paid for.
+        assert_eq!(started_at.elapsed().as_secs(), 33);
     }
 
     #[tokio::test]

@@ -24,6 +24,7 @@ const PREFIX_COMPARES_MAX: usize = 4;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Work {
     pub(super) is_write: bool,
+    pub(super) is_watch: bool,
     pub(super) slots: usize,
     pub(super) units: usize,
     /// The memory that the request holds while it waits.
@@ -36,7 +37,7 @@ impl Work {
     pub(crate) fn write(operations: usize, bytes: usize) -> Self {
         let slots = 1 + operations / OPERATIONS_PER_SLOT + bytes / WRITE_BYTES_PER_SLOT;
         let units = operations.max(1) + bytes / BYTES_PER_UNIT;
-        Self { is_write: true, slots, units, bytes, needs_grant: true }
+        Self { is_write: true, is_watch: false, slots, units, bytes, needs_grant: true }
     }
 
     /// A compare and a write count as one operation, as they do in `CompareAndSwap`.
@@ -54,7 +55,7 @@ impl Work {
     }
 
     pub(crate) fn events() -> Self {
-        Self::read(8, 1)
+        Self { is_watch: true, ..Self::read(8, 1) }
     }
 
     pub(crate) fn inspection() -> Self {
@@ -66,7 +67,7 @@ impl Work {
     }
 
     fn read(slots: usize, units: usize) -> Self {
-        Self { is_write: false, slots, units, bytes: 0, needs_grant: true }
+        Self { is_write: false, is_watch: false, slots, units, bytes: 0, needs_grant: true }
     }
 }
 

@@ -58,6 +58,43 @@ async fn history_stays_within_the_namespace_size() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn watchers_of_a_large_record_fail_no_request() {
+    let fixture = Fixture::start(1).await;
+    let shop = fixture.tenant("shop").await;
+    fixture.limit("shop", |budget| budget.units_per_second = Some(100)).await.unwrap();
+    let token = fixture.token("app", Grant::Editor { project: shop.id }).await;
+    let mut client = KvCasClient::new(fixture.connect(0, &token).await);
+    let mut watches = Vec::new();
+    for _ in 0..30 {
+        let request = WatchRequest { namespace: "notes".to_owned(), ..WatchRequest::default() };
+        watches.push(client.watch(request).await.unwrap().into_inner());
+    }
+    // The events of all watches cost more than the 2 s for which a request may wait.
+    client.commit(put("notes", "k", 40 << 10)).await.unwrap();
+
+    let deliveries =
+        join_all(watches.iter_mut().map(
+            async |watch| {
+                while watch.message().await.unwrap().unwrap().events.is_empty() {}
+            },
+        ));
+    let request = GetRequest { namespace: "notes".to_owned(), key: "other".into(), ..GetRequest::default() };
+    let mut pace = tokio::time::interval(Duration::from_millis(100));
+    let reads = async {
+        loop {
+            pace.tick().await;
+            client.get(request.clone()).await.unwrap();
+        }
+    };
+
+    tokio::select! {
+        _ = deliveries => {}
+        () = reads => {}
+    }
+    fixture.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn saturating_project_is_paced_while_others_proceed() {
     let fixture = Fixture::start(1).await;
     let shop = fixture.tenant("shop").await;
