@@ -8,7 +8,7 @@
 
 use std::{error::Error as _, sync::Arc};
 
-use flaredb_proto::resolve_namespace;
+use flaredb_proto::{resolve_namespace, v1::ScanRequest};
 use futures::TryStreamExt as _;
 pub use tonic::{Code, Status};
 
@@ -20,6 +20,9 @@ pub struct RdbClient {
     client: crate::RdbClient,
     namespace: String,
 }
+
+/// The key, value and version of each record in a page, and the first key of the next page.
+pub type CasPage = (Vec<(Vec<u8>, Vec<u8>, u64)>, Option<Vec<u8>>);
 
 impl crate::RdbClient {
     /// Returns a client of one namespace, which shares this client's connections. An empty name means
@@ -59,6 +62,25 @@ impl RdbClient {
     pub async fn cas_delete(&mut self, key: Vec<u8>, expected_version: u64) -> Result<bool, Status> {
         let swap = self.client.cas_delete(&self.namespace, key, expected_version).await.map_err(to_status)?;
         Ok(matches!(swap, Swap::Done(_)))
+    }
+
+    /// Returns up to `limit` records from `start` to just before `end`, in key order. An empty `end` is the end of
+    /// the namespace, and a `limit` of 0 is the server's. A page of large records may be shorter.
+    ///
+    /// Each page is linearizable on its own. [`Self::scan_prefix`] reads all of its pages at one revision.
+    pub async fn cas_scan(&mut self, start: Vec<u8>, end: Vec<u8>, limit: u32) -> Result<CasPage, Status> {
+        let request = ScanRequest {
+            namespace: self.namespace.clone(),
+            start_key: start.into(),
+            end_key: end.into(),
+            limit,
+            ..ScanRequest::default()
+        };
+        let page = self.client.scan_page(request).await.map_err(to_status)?;
+        let records =
+            page.records.into_iter().map(|record| (record.key.into(), record.value.into(), record.version));
+        let next_key = Some(Vec::from(page.next_key)).filter(|key| !key.is_empty());
+        Ok((records.collect(), next_key))
     }
 
     /// Returns a record's value from any replica, or `None` if it is absent. The read includes this client's

@@ -4,6 +4,7 @@
 #[expect(dead_code, reason = "the test replaces the example's `main`")]
 mod example;
 
+use flaredb_client::calculate_successor;
 use flaredb_proto::{limits::VALUE_BYTES_MAX, v1::NamespaceMode};
 use tonic::Code;
 
@@ -26,6 +27,26 @@ async fn example_runs_twice() {
         example::run(&args, &mut output).await.unwrap();
         assert_eq!(String::from_utf8(output).unwrap(), expected);
     }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cas_scan_pages_through_a_prefix() {
+    let cloud = Cloud::new();
+    let node = cloud.start_single_node().await;
+    let mut client = cloud.client([&node]).namespace("");
+    for key in ["a", "b/1", "b/2", "b/3", "c"] {
+        client.cas_put(key.into(), b"value".to_vec(), 0).await.unwrap();
+    }
+    let record = |key: &str, version| (key.into(), b"value".to_vec(), version);
+    let end = calculate_successor(b"b/");
+
+    let (first, next_key) = client.cas_scan(b"b/".to_vec(), end.clone(), 2).await.unwrap();
+    let second = client.cas_scan(next_key.unwrap(), end, 2).await.unwrap();
+
+    assert_eq!(first, [record("b/1", 2), record("b/2", 3)]);
+    assert_eq!(second, (vec![record("b/3", 4)], None));
+    assert_eq!(client.cas_scan(Vec::new(), Vec::new(), 0).await.unwrap().0.len(), 5);
     node.stop().await;
 }
 
