@@ -78,7 +78,7 @@ async fn watchers_of_a_large_record_fail_no_request() {
                 while watch.message().await.unwrap().unwrap().events.is_empty() {}
             },
         ));
-    let request = GetRequest { namespace: "notes".to_owned(), key: "other".into(), ..GetRequest::default() };
+    let request = GetRequest { namespace: "notes".to_owned(), key: "other".into() };
     let mut pace = tokio::time::interval(Duration::from_millis(100));
     let reads = async {
         loop {
