@@ -7,7 +7,10 @@ mod grpc;
 mod report;
 mod warning;
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    panic::{RefUnwindSafe, UnwindSafe},
+};
 
 use serde::Serialize;
 use tokio::sync::watch;
@@ -21,6 +24,10 @@ pub struct Health {
     readiness: watch::Sender<Readiness>,
     fixes: warning::Fixes,
 }
+
+// These traits are released. The lock of the fixes lacks them, but a panic cannot leave its map half updated.
+impl UnwindSafe for Health {}
+impl RefUnwindSafe for Health {}
 
 /// A snapshot of the process's readiness, as `/readyz` reports it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
