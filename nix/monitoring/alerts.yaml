@@ -52,7 +52,7 @@ groups:
         expr: flaredb_quarantined == 1 or chainfire_quarantined == 1
         labels: { severity: critical }
         annotations:
-          summary: "The data of {{ $labels.job }} at {{ $labels.instance }} is damaged or differs from that of other nodes"
+          summary: "The data of {{ $labels.job }} at {{ $labels.instance }} is damaged, hangs on reads or differs from that of other nodes"
           description: "`photon doctor` shows the cause. See `Quarantine` in docs/operations/health.md."
 
       - alert: ReplicaWasDamaged

@@ -186,9 +186,12 @@ impl Api {
     }
 
     async fn wait_for_change(&self, changes: &mut watch::Receiver<()>) -> Result<(), Status> {
-        match self.stop.run_until_cancelled(changes.changed()).await {
-            Some(Ok(())) => Ok(()),
-            _ => Err(status::refused(refusal::STOPPED)),
+        tokio::select! {
+            changed = self.stop.run_until_cancelled(changes.changed()) => match changed {
+                Some(Ok(())) => Ok(()),
+                _ => Err(status::refused(refusal::STOPPED)),
+            },
+            error = self.quarantine.wait_for_stall() => Err(status::quarantined(&error)),
         }
     }
 

@@ -1,8 +1,8 @@
 //! The database as a set of files: consistent copies, and their verification.
 
-use std::{path::Path, thread};
+use std::{collections::BTreeSet, path::Path, thread, time::Duration};
 
-use rocksdb::{DB, LiveFile, checkpoint::Checkpoint};
+use rocksdb::{DB, ErrorKind, InfoLogger, LiveFile, LogLevel, checkpoint::Checkpoint, properties};
 
 use crate::{
     Engine, EngineError, OpenError, Options, RegionId, engine::FAMILIES, format, integrity,
@@ -19,6 +19,10 @@ const VERIFICATION: Options = Options {
 const READAHEAD_BYTES: usize = 2 << 20;
 /// Rows between two checks for cancellation.
 const ROWS_PER_CHECK: u64 = 256;
+/// The pause before a secondary instance that lacks a table is opened again.
+const REOPEN_DELAY: Duration = Duration::from_millis(100);
+/// No compaction takes this many pauses to install a result that is already in the manifest.
+const REOPENS_MAX: u32 = 100;
 
 /// A database whose files passed all checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +46,81 @@ impl Drop for PinnedFiles {
     }
 }
 
+impl PinnedFiles {
+    /// Like [`Engine::verify_files`], for the database that is in use.
+    ///
+    /// # Errors
+    /// If a file is corrupt, missing or unreadable.
+    pub fn verify(
+        &self,
+        region: RegionId,
+        is_cancelled: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Option<VerifiedFiles>, OpenError> {
+        let path = self.0.db.path();
+        integrity::check_current(path)?;
+        let result = self.open_complete_secondary(is_cancelled).and_then(|secondary| match secondary {
+            Some(secondary) => secondary.verify_region(region, is_cancelled),
+            None => Ok(None),
+        });
+        result.map_err(|error| to_open_error(path, error))
+    }
+
+    /// Opens a secondary instance that has all tables of the database, unless it is cancelled.
+    ///
+    /// If a table is missing or cannot be opened, RocksDB silently gives a secondary an older set of tables.
+    /// But a secondary also lacks the inputs of a compaction that has only just reached the manifest.
+    fn open_complete_secondary(
+        &self,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<Option<Engine>, EngineError> {
+        let primary = &self.0;
+        let mut reopens = 0;
+        while !is_cancelled() {
+            let expected = primary.table_names()?;
+            let secondary = self.open_secondary()?;
+            let omitted = &expected - &secondary.table_names()?;
+            if omitted.is_empty() {
+                return Ok(Some(secondary));
+            }
+            let is_compacting =
+                primary.db.property_int_value(properties::NUM_RUNNING_COMPACTIONS)? != Some(0);
+            let is_in_use = !omitted.is_disjoint(&primary.table_names()?);
+            if is_in_use && (!is_compacting || reopens >= REOPENS_MAX) {
+                return Err(EngineError::Corrupt {
+                    what: "database: a table is missing or cannot be opened",
+                });
+            }
+            reopens += 1;
+            thread::sleep(REOPEN_DELAY);
+        }
+        Ok(None)
+    }
+
+    fn open_secondary(&self) -> Result<Engine, EngineError> {
+        let path = self.0.db.path();
+        let secondary = Engine::open_with(VERIFICATION, |mut options, families| {
+            // With a logger of its own, the secondary writes nothing to the second path.
+            options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Fatal, |_level, _message| {}));
+            DB::open_cf_descriptors_as_secondary(&options, path, path, families)
+        });
+        secondary.map_err(|error| match error.kind() {
+            // RocksDB assumes that the primary has replaced the manifest, but a pinned one is not deleted.
+            ErrorKind::TryAgain => EngineError::Corrupt { what: "database: the manifest is missing" },
+            ErrorKind::InvalidArgument if error.as_ref().contains("Column family not found") => {
+                EngineError::Corrupt { what: "database: the manifest is incomplete" }
+            }
+            _ => error.into(),
+        })
+    }
+}
+
+fn to_open_error(path: &Path, error: EngineError) -> OpenError {
+    match error {
+        EngineError::Rocks(source) => OpenError::new(path, source),
+        source => OpenError::Damaged { path: path.to_owned(), source },
+    }
+}
+
 impl Engine {
     /// Flushes the database, and creates the directory `destination` with a consistent copy. Tables are hard
     /// links, so the copy takes no space at first.
@@ -50,14 +129,14 @@ impl Engine {
         result.map_err(EngineError::from).inspect_err(|error| self.report(error))
     }
 
-    /// Allows [`Self::verify_files`] on the directory of this database while it is in use.
+    /// Allows [`PinnedFiles::verify`] while the database is in use.
     pub fn pin_files(&self) -> Result<PinnedFiles, EngineError> {
         self.keep_files()?;
         Ok(PinnedFiles(self.clone()))
     }
 
-    /// Reads the manifest and every block of the database in `path`, and changes nothing. It shares no cache
-    /// with an open database. Returns `None` if `is_cancelled` ends it early.
+    /// Reads the manifest and every block of the closed database in `path`, and changes nothing. It shares
+    /// no cache with an open database. Returns `None` if `is_cancelled` ends it early.
     ///
     /// # Errors
     /// If a file is corrupt, missing or unreadable.
@@ -71,10 +150,11 @@ impl Engine {
             DB::open_cf_descriptors_read_only(&options, path, families, false)
         });
         let engine = engine.map_err(|source| OpenError::new(path, source))?;
-        engine.verify_region(region, is_cancelled).map_err(|error| match error {
-            EngineError::Rocks(source) => OpenError::new(path, source),
-            source => OpenError::Damaged { path: path.to_owned(), source },
-        })
+        engine.verify_region(region, is_cancelled).map_err(|error| to_open_error(path, error))
+    }
+
+    fn table_names(&self) -> Result<BTreeSet<String>, EngineError> {
+        Ok(self.db.live_files()?.into_iter().map(|file| file.name).collect())
     }
 
     fn verify_region(
@@ -199,11 +279,81 @@ mod tests {
         batch.delete_range_cf(raw, b"a", b"z");
         engine.write(batch).unwrap();
         engine.flush().unwrap();
-        let _pinned = engine.pin_files().unwrap();
+        let pinned = engine.pin_files().unwrap();
 
         flip_value(dir.path());
 
-        let error = Engine::verify_files(dir.path(), REGION, &|| false).unwrap_err();
+        let error = pinned.verify(REGION, &|| false).unwrap_err();
         assert!(error.damage().unwrap().contains("checksum mismatch"), "{error:?}");
+    }
+
+    fn file_names(dir: &Path) -> BTreeSet<String> {
+        fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+    }
+
+    /// A secondary instance alone would accept most of these.
+    #[test]
+    fn running_database_fails_its_verification_for_any_bad_file() {
+        let faults: [fn(&Path, Vec<u8>); 4] = [
+            |path, _| fs::remove_file(path).unwrap(),
+            |path, bytes| fs::write(path, &bytes[..bytes.len() / 2]).unwrap(),
+            |path, bytes| fs::write(path, vec![0xa5; bytes.len()]).unwrap(),
+            |path, mut bytes| {
+                bytes[10] ^= 1;
+                fs::write(path, bytes).unwrap();
+            },
+        ];
+        let dir = tempfile::tempdir().unwrap();
+        let engine = engine_with_row(dir.path());
+        for family in FAMILIES {
+            let handle = engine.family(family).unwrap();
+            engine.db.set_options_cf(handle, &[("disable_auto_compactions", "true")]).unwrap();
+        }
+        engine.flush().unwrap();
+        let pinned = engine.pin_files().unwrap();
+        let names = file_names(dir.path());
+        let manifest = fs::read_to_string(dir.path().join("CURRENT")).unwrap();
+        let tables = engine.table_names().unwrap();
+        let tables = tables.iter().map(|name| name.trim_start_matches('/'));
+
+        for name in tables.chain([manifest.trim_end()]) {
+            let path = dir.path().join(name);
+            let intact = fs::read(&path).unwrap();
+            for (number, fault) in faults.iter().enumerate() {
+                fault(&path, intact.clone());
+                let result = pinned.verify(REGION, &|| false);
+                assert!(
+                    result.as_ref().is_err_and(|error| error.damage().is_some()),
+                    "{name}, {number}: {result:?}"
+                );
+                fs::write(&path, &intact).unwrap();
+            }
+        }
+
+        assert_eq!(pinned.verify(REGION, &|| false).unwrap().unwrap().applied_index, 7);
+        assert_eq!(file_names(dir.path()), names);
+    }
+
+    #[test]
+    fn flushes_and_compactions_do_not_fail_a_verification() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = engine_with_row(dir.path());
+        engine.flush().unwrap();
+        let rewrite = || {
+            for round in 0..30_u8 {
+                let mut batch = WriteBatch::default();
+                batch.put_cf(engine.family(RAW).unwrap(), b"key", [round]);
+                engine.write(batch).unwrap();
+                engine.compact_all().unwrap();
+            }
+        };
+
+        thread::scope(|scope| {
+            let writer = scope.spawn(rewrite);
+            while !writer.is_finished() {
+                let verified = engine.pin_files().unwrap().verify(REGION, &|| false).unwrap().unwrap();
+                assert_eq!(verified.applied_index, 7);
+            }
+        });
     }
 }

@@ -22,9 +22,23 @@ pub struct VerifyCursor {
 const STALE: &str = "Stale file handle";
 /// The texts of `EIO`, and of `EUCLEAN`, `EBADMSG` and `ESTALE`, which damaged ext4, XFS and NFS return.
 const READ_ERRORS: [&str; 4] = ["Input/output error", "Structure needs cleaning", "Bad message", STALE];
+/// The texts of `ENOMEM`, `EMFILE` (and the start of that of `ENFILE`), `EAGAIN`, `EACCES` and `EPERM`.
+const RESOURCE_ERRORS: [&str; 5] = [
+    "Cannot allocate memory",
+    "Too many open files",
+    "Resource temporarily unavailable",
+    "Permission denied",
+    "Operation not permitted",
+];
+
+/// Whether an error's description is of a lack of memory, threads, descriptors or permission. Such an error
+/// is never damage, however long it lasts.
+pub fn is_resource_error(description: &str) -> bool {
+    RESOURCE_ERRORS.iter().any(|text| description.contains(text))
+}
 
 /// Whether an error's description is of a read that the disk or its file system failed. This leaves the file's
-/// contents unknown. A lack of memory, descriptors or permission is no such error.
+/// contents unknown.
 pub fn is_read_error(description: &str) -> bool {
     READ_ERRORS.iter().any(|text| description.contains(text))
 }
@@ -32,6 +46,9 @@ pub fn is_read_error(description: &str) -> bool {
 /// RocksDB's message, if it reports a corrupt, unreadable or missing file.
 fn damage(error: &rocksdb::Error) -> Option<&str> {
     let message: &str = error.as_ref();
+    if is_resource_error(message) {
+        return None;
+    }
     let is_read = ["While pread", "While reading", "for random read", "for sequentially reading"]
         .iter()
         .any(|operation| message.contains(operation));
@@ -46,7 +63,8 @@ fn damage(error: &rocksdb::Error) -> Option<&str> {
 pub(crate) fn check_current(path: &Path) -> Result<(), OpenError> {
     let mut files = fs::read_dir(path).into_iter().flatten().flatten();
     let has_tables = files.any(|file| file.path().extension().is_some_and(|extension| extension == "sst"));
-    if has_tables && !path.join("CURRENT").exists() {
+    // If the file's existence is unknown, RocksDB fails on it too.
+    if has_tables && matches!(path.join("CURRENT").try_exists(), Ok(false)) {
         let source = EngineError::Corrupt { what: "database: the file CURRENT is missing" };
         return Err(OpenError::Damaged { path: path.to_owned(), source });
     }

@@ -71,7 +71,7 @@ pub use error::{EngineError, OpenError, ReadError};
 pub use events::{EventBatch, EventLimits, EventRecord, RevisionEvents};
 pub use files::{PinnedFiles, VerifiedFiles};
 pub use install::Install;
-pub use integrity::{VerifyCursor, is_read_error};
+pub use integrity::{VerifyCursor, is_read_error, is_resource_error};
 pub use memory::Memory;
 pub use namespace::{NamespaceId, NamespaceInfo};
 pub use raw::{RawPage, RawRecord, TombstonePage};

@@ -1,8 +1,9 @@
 //! A node's background tasks and shutdown.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use photon_runtime::{Context, Shutdown};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -18,7 +19,11 @@ use crate::{
     repair::{peers::Peers, rebuild::Rebuilder},
     scrub::Scrubber,
     space::SpaceMonitor,
+    stall::StallMonitor,
 };
+
+/// How long a draining leader looks for a healthy voter, before it takes the one with the longest log.
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Starts the background tasks of one region on a node.
 #[derive(Debug)]
@@ -62,21 +67,30 @@ impl BackgroundTasks<'_> {
         context.tasks.spawn_critical("promotions", until(stop.clone(), promotions));
         let formats = formats::upgrade_when_supported(Arc::clone(hosted), dial(context.tls.as_ref()));
         context.tasks.spawn("formats", until(stop.clone(), formats));
-        self.start_repair();
+        let peers = Peers::new(&host.identity, hosted.id, context.tls.clone());
+        let stalls = StallMonitor {
+            quarantine: Arc::clone(&host.quarantine),
+            group: group.clone(),
+            free_space: Arc::clone(&host.room),
+            peers: peers.clone(),
+            notice: context.health.condition("stall"),
+        };
+        context.tasks.spawn_critical("stalls", until(stop.clone(), stalls.run()));
+        self.start_repair(peers.clone());
         let shutdown_task = shut_down_gracefully(
             Arc::clone(hosted),
             host.raft.clone(),
             Arc::clone(&host.room),
+            peers,
             context.shutdown.clone(),
         );
         context.tasks.spawn("raft", shutdown_task);
     }
 
     /// Starts the quarantine's enforcement, the repair, and the notice of past damage.
-    fn start_repair(&self) {
+    fn start_repair(&self, peers: Peers) {
         let Self { host, hosted, context, serving } = *self;
         let tasks = &context.tasks;
-        let peers = Peers::new(&host.identity, hosted.id, context.tls.clone());
         let notice = DamageNotice {
             quarantine: Arc::clone(&host.quarantine),
             group: hosted.group.clone(),
@@ -130,14 +144,16 @@ async fn shut_down_gracefully(
     hosted: Arc<Hosted>,
     raft: flaredb_raft::Node,
     free_space: Arc<crate::space::FreeSpace>,
+    peers: Peers,
     shutdown: Shutdown,
 ) {
     shutdown.draining().cancelled().await;
-    if hosted.group.leads()
-        && hosted.group.has_followers()
-        && let Err(error) = hosted.group.transfer_leader(None).await
-    {
-        tracing::info!(region = hosted.id, %error, "leadership transfer failed");
+    if hosted.group.leads() && hosted.group.has_followers() {
+        let status = hosted.group.status();
+        let successor = timeout(SUCCESSOR_TIMEOUT, peers.successor(&status, status.committed_index)).await;
+        if let Err(error) = hosted.group.transfer_leader(successor.ok().flatten()).await {
+            tracing::info!(region = hosted.id, %error, "leadership transfer failed");
+        }
     }
     shutdown.stopping().cancelled().await;
     free_space.end();

@@ -388,7 +388,8 @@ mod tests {
         assert_eq!(fs::read_to_string(&file).unwrap(), legacy_label);
         claim.record_format(format::NEWEST).unwrap();
         let text = fs::read_to_string(&file).unwrap();
-        assert!(text.contains("\"service\":\"flaredb\"") && text.contains("\"format\":4"), "{text}");
+        let newest = format!("\"format\":{}", format::NEWEST);
+        assert!(text.contains("\"service\":\"flaredb\"") && text.contains(&newest), "{text}");
         identity(1, "photon").claim(dir.path()).unwrap();
     }
 

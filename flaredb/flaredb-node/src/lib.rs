@@ -41,6 +41,7 @@ mod replica;
 pub mod salvage;
 mod scrub;
 mod space;
+mod stall;
 
 pub use admission::{Admission, Busy, WriteLimits};
 pub use background::{BackgroundTasks, until};

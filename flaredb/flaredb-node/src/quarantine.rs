@@ -6,7 +6,8 @@
 //!
 //! A replica with damaged or unreadable files is quarantined too, but only until they are intact again; see
 //! [`crate::repair`]. It stands for election as a last resort, because its log may have entries that the
-//! intact replicas lack. It then passes them on, and hands over.
+//! intact replicas lack. It then passes them on, and hands over. The same holds for a replica that has
+//! [stalled](crate::stall).
 
 use std::{
     fs, io,
@@ -28,6 +29,7 @@ use crate::{
     identity,
     metrics::Metrics,
     repair::{Repair, peers::Peers},
+    stall::Stall,
 };
 
 pub(crate) const FILE: &str = "quarantine.json";
@@ -57,6 +59,7 @@ pub struct Quarantine {
     /// Mirrors `divergence.is_some()`, because every request checks it.
     is_divergent: AtomicBool,
     repair: Repair,
+    stall: Stall,
 }
 
 impl Quarantine {
@@ -78,11 +81,25 @@ impl Quarantine {
             is_divergent: AtomicBool::new(reason.is_some()),
             divergence: watch::Sender::new(reason),
             repair: Repair::new(dir),
+            stall: Stall::default(),
         })
     }
 
     pub(crate) fn repair(&self) -> &Repair {
         &self.repair
+    }
+
+    pub(crate) fn stall(&self) -> &Stall {
+        &self.stall
+    }
+
+    /// Waits until the replica is quarantined because it applies nothing. A stream that waits for changes must
+    /// then end, so that its client turns to another node.
+    pub async fn wait_for_stall(&self) -> Quarantined {
+        let mut reason = self.stall.subscribe();
+        // `self` owns the sender.
+        let reason = reason.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+        Quarantined(reason.unwrap_or_default())
     }
 
     pub(crate) fn is_divergent(&self) -> bool {
@@ -91,7 +108,7 @@ impl Quarantine {
 
     /// Returns the reason for the quarantine, if one is active.
     pub fn reason(&self) -> Option<String> {
-        self.repair.reason().or_else(|| self.divergence.borrow().clone())
+        self.repair.reason().or_else(|| self.divergence.borrow().clone()).or_else(|| self.stall.reason())
     }
 
     /// Checks that the replica may serve a request.
@@ -107,7 +124,7 @@ impl Quarantine {
 
     /// Whether the replica is quarantined.
     pub fn is_active(&self) -> bool {
-        self.is_divergent() || self.repair.is_active()
+        self.is_divergent() || self.repair.is_active() || self.stall.is_active()
     }
 
     /// Quarantines the replica and persists the reason.
@@ -143,6 +160,7 @@ impl Enforcer {
     pub(crate) async fn run(self) {
         let mut divergence = self.quarantine.divergence.subscribe();
         let mut damage = self.quarantine.repair.subscribe();
+        let mut stall = self.quarantine.stall.subscribe();
         loop {
             if let Some(reason) = self.quarantine.reason() {
                 self.enforce(&reason).await;
@@ -155,6 +173,7 @@ impl Enforcer {
             tokio::select! {
                 _ = divergence.changed() => {}
                 _ = damage.changed() => {}
+                _ = stall.changed() => {}
             }
         }
     }
@@ -165,28 +184,16 @@ impl Enforcer {
         if self.quarantine.is_divergent() {
             self.serving.cancel();
         }
-        let is_leaderless =
-            !self.group.leads() && self.group.status().leader_contact_ms > LAST_RESORT_DELAY_MS;
+        let status = self.group.status();
+        let is_leaderless = !self.group.leads() && status.leader_contact_ms > LAST_RESORT_DELAY_MS;
         // The token is also cancelled while the process drains.
         self.group.set_electable(is_leaderless && !self.serving.is_cancelled());
         if self.group.leads()
-            && let Some(successor) = self.successor().await
+            && let Some(successor) = self.peers.successor(&status, status.last_log_index).await
             && let Err(error) = self.group.transfer_leader(Some(successor)).await
         {
             tracing::warn!(%error, "quarantined, but the leadership transfer failed");
         }
-    }
-
-    /// An intact voter that has this leader's whole log.
-    async fn successor(&self) -> Option<u64> {
-        let status = self.group.status();
-        for member in status.members.iter().filter(|member| member.voter && member.id != status.node_id) {
-            let is_current = !member.silent && member.matched_index >= Some(status.last_log_index);
-            if is_current && self.peers.can_lead(member.id, &member.endpoint).await {
-                return Some(member.id);
-            }
-        }
-        None
     }
 }
 

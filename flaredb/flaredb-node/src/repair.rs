@@ -13,6 +13,7 @@
 
 pub(crate) mod consent;
 pub(crate) mod files;
+mod mounts;
 pub(crate) mod peers;
 mod planted;
 pub(crate) mod rebuild;

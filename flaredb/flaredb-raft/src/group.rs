@@ -14,7 +14,7 @@ pub(crate) mod lost_tail;
 mod membership;
 pub(crate) mod propose;
 pub(crate) mod read;
-mod redundancy;
+pub(crate) mod redundancy;
 mod rejoin;
 mod status;
 

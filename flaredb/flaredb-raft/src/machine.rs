@@ -78,6 +78,7 @@ pub(crate) struct Shared {
     unflushed_bytes: AtomicU64,
     checkpoint_bytes: u64,
     pub(crate) checkpoint_due: Notify,
+    is_installing: AtomicBool,
     shutting_down: AtomicBool,
     fatal: FatalHook,
     metrics: Metrics,
@@ -120,6 +121,7 @@ impl StateMachineAdapter {
             unflushed_bytes: AtomicU64::new(0),
             checkpoint_bytes,
             checkpoint_due: Notify::new(),
+            is_installing: AtomicBool::new(false),
             shutting_down: AtomicBool::new(false),
             fatal,
             metrics,
@@ -163,6 +165,10 @@ impl Shared {
 
     pub(crate) fn command_after_loss(&self) -> Option<bytes::Bytes> {
         self.inner.command_after_loss()
+    }
+
+    pub(crate) fn is_installing(&self) -> bool {
+        self.is_installing.load(Ordering::Acquire)
     }
 
     pub(crate) fn flushed_index(&self) -> u64 {
@@ -407,9 +413,12 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
         let state = HostState { last_applied: meta.last_log_id, membership: meta.last_membership.clone() };
         let snapshot_state = state.clone();
+        // A failed installation stops the replica, so the flag need not be cleared then.
+        self.0.is_installing.store(true, Ordering::Release);
         self.0.blocking(move |shared| shared.install(&snapshot_state, snapshot)).await?;
         self.0.metrics.snapshots_installed.inc();
         self.0.advance(state);
+        self.0.is_installing.store(false, Ordering::Release);
         Ok(())
     }
 

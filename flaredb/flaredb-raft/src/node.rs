@@ -26,7 +26,7 @@ use crate::{
     fatal::{FatalError, FatalHook},
     group::{
         Group, Replica, candidacy::Candidacy, damaged_state::StateCondition, empty_replica::EmptyReplica,
-        forward::Forwarder, leadership_from_metrics, lost_tail, propose, read,
+        forward::Forwarder, leadership_from_metrics, lost_tail, propose, read, redundancy,
     },
     log::{
         self, Engine,
@@ -301,6 +301,9 @@ impl Node {
             let lost_entries = dir.has_unverified_tail() || dir.has_lost_log();
             let machine =
                 StateMachineAdapter::open(id, state_machine, checkpoint_bytes, config.fatal, config.metrics)?;
+            if log.vote().is_none() {
+                redundancy::restore_marker(&dir, &machine.0.state().membership, config.id)?;
+            }
             check_continuity(&log, &machine, lost_entries)?;
             Ok(RegionStorage { log: Arc::new(log), machine, is_stand_in })
         };

@@ -133,6 +133,7 @@ impl Observer {
             tokio::select! {
                 () = stop.cancelled() => return Err(status::refused(refusal::STOPPED)),
                 error = self.leader.leader_lost() => return Err(error),
+                error = self.api.quarantine.wait_for_stall() => return Err(status::quarantined(&error)),
                 changed = self.changes.changed() => changed.map_err(|_end| status::refused(refusal::STOPPED))?,
             }
             if let Some(kv) = self.api.current_holder(&self.caller, &self.name).await?

@@ -263,6 +263,7 @@ impl KeepAliveSession {
             () = api.stop.cancelled() => Err(status::refused(refusal::STOPPED)),
             // Let the client fail over to a node that has a leader before the lease expires.
             error = leader.leader_lost() => Err(error),
+            error = api.quarantine.wait_for_stall() => Err(status::quarantined(&error)),
             response = response => response,
         }
     }

@@ -205,6 +205,7 @@ impl Session {
             request = next_request(requests) => Ok(request?.map_or(Wake::Closed, Wake::Request)),
             _tick = progress.tick() => Ok(Wake::Progress),
             error = leader.leader_lost() => Err(error),
+            error = api.quarantine.wait_for_stall() => Err(status::quarantined(&error)),
             () = std::future::ready(()), if busy => Ok(Wake::Changed),
             () = changed.notified() => Ok(Wake::Changed),
             _changed = changes.changed(), if needs_all_changes => Ok(Wake::Changed),

@@ -1,5 +1,7 @@
 //! Nodes with damaged files. FlareDB's tests cover the shared repair in more depth.
 
+mod reads;
+
 use std::fs::DirEntry;
 
 use chainfire_proto::etcdserverpb::RangeRequest;

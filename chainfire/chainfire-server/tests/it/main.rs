@@ -23,6 +23,8 @@ mod leases;
 mod locks;
 mod members;
 mod nodes;
+#[path = "../../../../flaredb/flaredb-node/tests/support/read_faults.rs"]
+mod read_faults;
 mod salvage;
 mod secrets;
 mod sessions;

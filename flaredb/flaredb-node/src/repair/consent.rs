@@ -118,10 +118,12 @@ impl Inner {
             has_intact_state: !repair.is_damaged(Part::State) && !self.quarantine.is_divergent(),
             has_intact_log: !repair.is_damaged(Part::Log) && group.has_complete_log(),
             applied_index: self.hosted.state.applied().index,
+            apply_delay_ms: self.quarantine.stall().delay_ms(),
+            is_stalled: self.quarantine.stall().is_active(),
         }
     }
 
-    /// Reads the whole replica, and quarantines it if that fails.
+    /// Reads the whole replica, and quarantines it if a file is damaged or unreadable.
     async fn verified_condition(&self) -> InspectReplicaResponse {
         let _verification = self.verification.lock().await;
         if !self.condition().is_intact() {
@@ -129,14 +131,21 @@ impl Inner {
         }
         let files = self.quarantine.repair().files();
         let state = verify::state(files.state(), Some(self.engine.clone()), self.hosted.id).await;
-        self.report(Part::State, state.err());
-        self.report(Part::Log, verify::log(files.raft_dir().log(), self.raft.clone()).await.err());
-        self.condition()
+        self.report(Part::State, &state);
+        let log = verify::log(files.raft_dir().log(), self.raft.clone()).await;
+        self.report(Part::Log, &log);
+        let mut condition = self.condition();
+        // An inconclusive verification finds no damage, but is no proof either.
+        condition.has_intact_state &= state.is_ok();
+        condition.has_intact_log &= log.is_ok();
+        condition
     }
 
-    fn report(&self, part: Part, failure: Option<Failure>) {
-        if let Some(failure) = failure {
-            self.quarantine.repair().report(part, &failure.to_string());
+    fn report<T>(&self, part: Part, result: &Result<T, Failure>) {
+        match result {
+            Ok(_) => {}
+            Err(Failure::Inconclusive(cause)) => tracing::warn!(?part, cause, "cannot verify the replica"),
+            Err(failure) => self.quarantine.repair().report(part, &failure.to_string()),
         }
     }
 

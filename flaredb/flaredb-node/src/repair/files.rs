@@ -1,6 +1,7 @@
 //! The files that a repair creates, moves and deletes in a data directory. All functions block.
 //!
-//! Each change is a sequence of renames that the next start can resume.
+//! Each change is a sequence of renames that the next start can resume. Where a mount point prevents a rename,
+//! the files are [copied](super::mounts).
 
 use std::{
     collections::HashSet,
@@ -13,7 +14,7 @@ use std::{
 
 use flaredb_raft::RaftDir;
 
-use super::{is_read_error, planted};
+use super::{is_read_error, mounts, planted};
 use crate::quarantine;
 
 const STATE: &str = "state";
@@ -138,8 +139,9 @@ impl ReplicaFiles {
         let report = self.dir.join(REPORT);
         if report.exists() {
             let archive = self.archive_for(&report)?;
+            self.archive_state(&archive)?;
             // The report moves last, because the archive is named after it.
-            for name in [STATE, PINNED_TABLES, quarantine::FILE, DISMISSED_REPORT, REPORT] {
+            for name in [PINNED_TABLES, quarantine::FILE, DISMISSED_REPORT, REPORT] {
                 if self.dir.join(name).exists() {
                     fs::rename(self.dir.join(name), archive.join(name))?;
                     sync_dir(&archive)?;
@@ -147,12 +149,37 @@ impl ReplicaFiles {
                 }
             }
         } else if self.state().exists() {
-            // An earlier release has repaired the state since, and did not know of this copy.
-            return remove_tree(&self.dir.join(NEW_STATE));
+            // The copy is already in a mount point, or an earlier release has repaired the state since.
+            return self.remove_new_state();
         }
-        fs::rename(self.dir.join(NEW_STATE), self.state())?;
+        if self.state().exists() {
+            self.remove_new_state()?;
+        } else {
+            fs::rename(self.dir.join(NEW_STATE), self.state())?;
+        }
         tracing::warn!("replaced the damaged state with the leader's copy");
         sync_dir(&self.dir)
+    }
+
+    /// Moves the state into `archive`. A mount point cannot move, so it gets the new state's files instead.
+    fn archive_state(&self, archive: &Path) -> io::Result<()> {
+        let state = self.state();
+        if !state.exists() || mounts::try_rename(&state, &archive.join(STATE))? {
+            sync_dir(archive)?;
+            return sync_dir(&self.dir);
+        }
+        mounts::archive_files(&state, &archive.join(STATE))?;
+        mounts::replace_database(&self.dir.join(NEW_STATE), &state).map_err(|error| {
+            let message = format!("cannot copy {NEW_STATE} to the mount point {}: {error}", state.display());
+            io::Error::new(error.kind(), message)
+        })
+    }
+
+    fn remove_new_state(&self) -> io::Result<()> {
+        // A half-deleted copy could pass for a complete one.
+        fs::rename(self.dir.join(NEW_STATE), self.partial_state())?;
+        sync_dir(&self.dir)?;
+        remove_tree(&self.partial_state())
     }
 
     /// Creates the archive that is named after the modification time of `path`.
@@ -172,7 +199,12 @@ impl ReplicaFiles {
         let archive = self.archive_for(&log)?;
         fs::write(archive.join(REPORT), "the Raft log was damaged\n")?;
         fs::create_dir_all(archive.join("raft"))?;
-        fs::rename(log, archive.join("raft/log"))
+        let destination = archive.join("raft/log");
+        if mounts::try_rename(&log, &destination)? {
+            return Ok(());
+        }
+        mounts::archive_files(&log, &destination)?;
+        remove_tree(&log)
     }
 
     /// Archives the log that an earlier repair replaced, even if the replica has yet to catch up.
@@ -254,15 +286,17 @@ impl ReplicaFiles {
         archives.iter().flat_map(|archive| ARCHIVED_DATA.map(|name| archive.join(name))).collect()
     }
 
-    /// The space that [`Self::empty_archives`] and [`Self::drop_state`] would free.
+    /// The space that [`Self::empty_archives`] and [`Self::drop_state`] would free on the data directory's disk.
     pub(super) fn reclaimable_bytes(&self) -> u64 {
         let mut dirs = self.archived_data();
         dirs.extend([self.state(), self.dir.join(PINNED_TABLES)]);
+        let device = fs::metadata(&self.dir).map(|metadata| metadata.dev()).ok();
         let mut inodes = HashSet::new();
         let mut bytes = 0;
         while let Some(dir) = dirs.pop() {
             for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
                 match entry.metadata() {
+                    Ok(metadata) if Some(metadata.dev()) != device => {}
                     Ok(metadata) if metadata.is_dir() => dirs.push(entry.path()),
                     Ok(metadata) if inodes.insert(metadata.ino()) => bytes += metadata.blocks() * 512,
                     _ => {}
@@ -275,11 +309,11 @@ impl ReplicaFiles {
     /// Deletes the damaged state, which must not be open. The report stays.
     pub(super) fn drop_state(&self) -> io::Result<()> {
         remove_tree(&self.partial_state())?;
-        if self.state().exists() {
-            // A half-deleted database could pass for an older one.
-            fs::rename(self.state(), self.partial_state())?;
-            sync_dir(&self.dir)?;
+        // A half-deleted database could pass for an older one.
+        if self.state().exists() && !mounts::try_rename(&self.state(), &self.partial_state())? {
+            mounts::remove_database(&self.state())?;
         }
+        sync_dir(&self.dir)?;
         remove_tree(&self.partial_state())?;
         remove_tree(&self.dir.join(PINNED_TABLES))
     }

@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use flaredb_raft::{GroupStatus, MemberStatus};
+use futures::future::join_all;
 use photon_runtime::{Tls, errors::chain};
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming, transport::Channel};
@@ -35,6 +37,15 @@ pub(crate) struct Peers {
 pub(super) struct Peer {
     client: RepairsClient<Channel>,
     route: RepairRoute,
+}
+
+/// A voter that could lead.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HealthyVoter {
+    pub(crate) id: u64,
+    pub(crate) applied_index: u64,
+    /// See [`crate::stall::Stall::delay_ms`].
+    pub(crate) apply_delay: Duration,
 }
 
 impl Peers {
@@ -80,12 +91,44 @@ impl Peers {
         timeout(INSPECT_TIMEOUT, call).await.map_err(|_elapsed| Status::deadline_exceeded("no response"))?
     }
 
-    /// Whether a member knows of no damage. An earlier release cannot tell, but stops leading if it has any.
-    pub(crate) async fn can_lead(&self, id: u64, endpoint: &str) -> bool {
-        match self.inspect(id, endpoint).await {
-            Ok(condition) => condition.is_intact(),
-            Err(status) => status.code() == Code::Unimplemented,
+    /// Asks a member whether it can lead. An earlier release cannot tell, but stops leading if it is damaged.
+    async fn healthy_voter(&self, member: &MemberStatus) -> Option<HealthyVoter> {
+        let (applied_index, apply_delay_ms) = match self.inspect(member.id, &member.endpoint).await {
+            Ok(condition) if condition.is_intact() && !condition.is_stalled => {
+                (condition.applied_index, condition.apply_delay_ms)
+            }
+            Err(status) if status.code() == Code::Unimplemented => (0, 0),
+            _ => return None,
+        };
+        Some(HealthyVoter {
+            id: member.id,
+            applied_index,
+            apply_delay: Duration::from_millis(apply_delay_ms),
+        })
+    }
+
+    /// The other voters that pass `filter`, and are neither damaged nor stalled.
+    pub(crate) async fn healthy_voters(
+        &self,
+        status: &GroupStatus,
+        filter: impl Fn(&MemberStatus) -> bool,
+    ) -> Vec<HealthyVoter> {
+        let mut inspections = Vec::new();
+        for member in &status.members {
+            if member.voter && member.id != status.node_id && filter(member) {
+                inspections.push(self.healthy_voter(member));
+            }
         }
+        join_all(inspections).await.into_iter().flatten().collect()
+    }
+
+    /// On the leader: the best healthy voter whose log reaches `index`.
+    pub(crate) async fn successor(&self, status: &GroupStatus, index: u64) -> Option<u64> {
+        let is_current = |member: &MemberStatus| !member.silent && member.matched_index >= Some(index);
+        let voters = self.healthy_voters(status, is_current).await;
+        let is_short = |id| status.members.iter().any(|member| member.id == id && member.short_of_space);
+        let best = voters.iter().min_by_key(|voter| (is_short(voter.id), voter.apply_delay));
+        best.map(|voter| voter.id)
     }
 }
 

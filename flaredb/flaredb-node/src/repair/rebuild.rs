@@ -96,7 +96,11 @@ fn copy_bytes_max(free_bytes: u64) -> u64 {
 
 /// Whether a failed verification justifies a repair, `age` after the first report.
 fn is_confirmed(failure: &Failure, age: Duration) -> bool {
-    matches!(failure, Failure::Damaged(_)) || age >= READ_ERROR_TIMEOUT
+    match failure {
+        Failure::Damaged(_) => true,
+        Failure::Unreadable(_) => age >= READ_ERROR_TIMEOUT,
+        Failure::Inconclusive(_) => false,
+    }
 }
 
 /// Repairs this node's replica of one region.
@@ -169,6 +173,11 @@ impl Rebuilder {
                 recheck_at = Instant::now() + started.elapsed() * RECHECK_PAUSE_FACTOR;
                 let is_distrusted =
                     finding.is_recurrent && has_peers && reported_at.elapsed() < RECURRENT_TIMEOUT;
+                if let Err(Failure::Inconclusive(cause)) = &result {
+                    let progress =
+                        format!("The node keeps its files, because it cannot verify them: {cause}");
+                    self.repair().set_progress(part, &progress);
+                }
                 needs_repair = match result {
                     Err(failure) => is_confirmed(&failure, reported_at.elapsed()),
                     Ok(()) if is_distrusted => true,
@@ -201,8 +210,8 @@ impl Rebuilder {
         if part == Part::Log {
             return verify::log(self.files().raft_dir().log(), self.raft.clone()).await;
         }
-        let verified =
-            verify::state(self.files().state(), Some(self.engine.clone()), self.peers.region_id()).await?;
+        let engine = (!self.repair().lacks_state()).then(|| self.engine.clone());
+        let verified = verify::state(self.files().state(), engine, self.peers.region_id()).await?;
         // A database that lost the end of its manifest is consistent, but old.
         if self.repair().lacks_state() && verified.applied_index < self.group.status().purged_index {
             return Err(Failure::Damaged("the state is older than the log".to_owned()));
@@ -326,8 +335,12 @@ impl Rebuilder {
             return Err(Obstacle::NoSpace { required, otherwise });
         }
         let is_recurrent = self.repair().finding(Part::State).is_some_and(|finding| finding.is_recurrent);
-        if !is_recurrent && self.verify(Part::State).await.is_ok() {
-            return Ok(Some(self.reopen().await));
+        if !is_recurrent {
+            match self.verify(Part::State).await {
+                Ok(()) => return Ok(Some(self.reopen().await)),
+                Err(Failure::Inconclusive(cause)) => return Err(Obstacle::Failed(cause)),
+                Err(_) => {}
+            }
         }
         let disk = Arc::clone(&self.disk);
         let fits = move || disk.usage().is_ok_and(|usage| copy_bytes <= copy_bytes_max(usage.free_bytes));
@@ -363,5 +376,6 @@ mod tests {
         assert!(!is_confirmed(&unreadable, READ_ERROR_TIMEOUT / 2));
         assert!(is_confirmed(&unreadable, READ_ERROR_TIMEOUT));
         assert!(is_confirmed(&Failure::Damaged("bad checksum".to_owned()), Duration::ZERO));
+        assert!(!is_confirmed(&Failure::Inconclusive("Permission denied".to_owned()), Duration::MAX));
     }
 }

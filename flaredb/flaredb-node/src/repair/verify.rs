@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use flaredb_engine::{Engine, RegionId, VerifiedFiles};
+use flaredb_engine::{Engine, RegionId, VerifiedFiles, is_resource_error};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use photon_runtime::errors::chain;
 use tokio::task::spawn_blocking;
@@ -22,13 +22,18 @@ pub(super) enum Failure {
     /// The contents are unknown.
     #[error("{0}")]
     Unreadable(String),
+    /// The process lacks memory, descriptors or permission, which never justifies a repair.
+    #[error("{0}")]
+    Inconclusive(String),
 }
 
 impl Failure {
     fn new(damage: Option<String>, error: &(dyn std::error::Error + 'static)) -> Self {
+        let message = chain(error).to_string();
         match damage {
             Some(description) if !is_read_error(&description) => Self::Damaged(description),
-            _ => Self::Unreadable(chain(error).to_string()),
+            None if is_resource_error(&message) => Self::Inconclusive(message),
+            _ => Self::Unreadable(message),
         }
     }
 }
@@ -45,7 +50,7 @@ pub(super) fn evict(dir: &Path) {
     }
 }
 
-/// Verifies the database in `dir`. `engine` is the process's database, which may be using that directory.
+/// Verifies the database in `dir`. Pass `engine` if it has that directory open.
 pub(super) async fn state(
     dir: PathBuf,
     engine: Option<Engine>,
@@ -55,9 +60,13 @@ pub(super) async fn state(
     let _cancel_on_drop = cancellation.clone().drop_guard();
     let verify = move || {
         let pinned = engine.map(|engine| engine.pin_files()).transpose();
-        let _pinned = pinned.map_err(|error| Failure::new(None, &error))?;
+        let pinned = pinned.map_err(|error| Failure::new(None, &error))?;
         evict(&dir);
-        let verified = Engine::verify_files(&dir, RegionId(region), &|| cancellation.is_cancelled());
+        let is_cancelled = || cancellation.is_cancelled();
+        let verified = match pinned {
+            Some(pinned) => pinned.verify(RegionId(region), &is_cancelled),
+            None => Engine::verify_files(&dir, RegionId(region), &is_cancelled),
+        };
         let verified = verified.map_err(|error| Failure::new(error.damage(), &error))?;
         verified.ok_or_else(|| Failure::Unreadable("the verification was cancelled".to_owned()))
     };

@@ -100,7 +100,7 @@ impl FreeSpace {
     }
 
     /// Whether the database hit a full disk and has had no successful write since.
-    pub(super) fn is_state_blocked(&self) -> bool {
+    pub(crate) fn is_state_blocked(&self) -> bool {
         self.is_state_blocked.load(Ordering::Relaxed)
     }
 

@@ -1,9 +1,12 @@
-//! A replica whose state machine is damaged. Its log is then the only intact copy on this node.
+//! A replica whose state machine is damaged or stalled.
 //!
-//! The replica keeps voting and appending. It purges nothing and installs no snapshot, until the host has
-//! replaced the state machine. One that cannot be opened has a [stand-in](crate::machine::stand_in).
+//! After damage, the log is the only intact copy on this node. The replica keeps voting and appending. It
+//! purges nothing and installs no snapshot, until the host has replaced the state machine. One that cannot be
+//! opened has a [stand-in](crate::machine::stand_in).
 
 use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::sync::watch;
 
 use super::{Group, Replica};
 
@@ -12,11 +15,12 @@ use super::{Group, Replica};
 pub(crate) struct StateCondition {
     is_stand_in: bool,
     is_damaged: AtomicBool,
+    is_stalled: watch::Sender<bool>,
 }
 
 impl StateCondition {
     pub(crate) fn new(is_stand_in: bool) -> Self {
-        Self { is_stand_in, is_damaged: AtomicBool::new(false) }
+        Self { is_stand_in, is_damaged: AtomicBool::new(false), is_stalled: watch::Sender::new(false) }
     }
 
     pub(crate) fn is_stand_in(&self) -> bool {
@@ -25,6 +29,10 @@ impl StateCondition {
 
     pub(crate) fn is_damaged(&self) -> bool {
         self.is_stand_in || self.is_damaged.load(Ordering::Acquire)
+    }
+
+    pub(super) fn watch_stalled(&self) -> watch::Receiver<bool> {
+        self.is_stalled.subscribe()
     }
 }
 
@@ -48,6 +56,17 @@ impl Group {
     /// Sets whether the state machine may be damaged. If so, the whole log is kept.
     pub fn set_state_damaged(&self, is_damaged: bool) {
         self.0.state_condition.is_damaged.store(is_damaged, Ordering::Release);
+    }
+
+    /// Sets whether the state machine has stopped applying entries. If so, proposals do not wait for it, and
+    /// fail with [`ProposeError::Indeterminate`](crate::ProposeError::Indeterminate).
+    pub fn set_state_stalled(&self, is_stalled: bool) {
+        self.0.state_condition.is_stalled.send_replace(is_stalled);
+    }
+
+    /// Whether a snapshot is being installed. No entries are applied meanwhile.
+    pub fn is_installing_snapshot(&self) -> bool {
+        self.0.machine.is_installing()
     }
 
     /// Whether the log has every vote and entry that this replica has acknowledged.

@@ -7,7 +7,7 @@
 //! There is only one timer. A batch that is stalled by an unreachable peer or a slow disk releases its slot,
 //! so that later proposals need not wait to learn that this node is not the leader.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{collections::VecDeque, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -17,7 +17,7 @@ use openraft::{
     raft::{WriteOption, WriteResult},
 };
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch},
     time::timeout,
 };
 
@@ -101,10 +101,10 @@ async fn next_batch<T>(receiver: &mut mpsc::Receiver<T>, max: usize, weight: fn(
 
 async fn submit(replica: &Replica, proposals: Vec<Proposal>, permit: OwnedSemaphorePermit) {
     let mut commands = Vec::with_capacity(proposals.iter().map(|proposal| proposal.commands.len()).sum());
-    let mut responders = Vec::with_capacity(proposals.len());
+    let mut responders = VecDeque::with_capacity(proposals.len());
     // Skip proposals whose caller has cancelled.
     for proposal in proposals.into_iter().filter(|proposal| !proposal.responder.is_closed()) {
-        responders.push(Submitted { commands: proposal.commands.len(), responder: proposal.responder });
+        responders.push_back(Submitted { commands: proposal.commands.len(), responder: proposal.responder });
         commands.extend(proposal.commands);
     }
     if commands.is_empty() {
@@ -113,9 +113,10 @@ async fn submit(replica: &Replica, proposals: Vec<Proposal>, permit: OwnedSemaph
     // Dropping the responders reports that the replica has stopped.
     let Ok(results) = replica.raft.client_write_many(commands, WriteOption::default()).await else { return };
     let stop = replica.stop.clone();
+    let is_stalled = replica.state_condition.watch_stalled();
     replica.tasks.spawn(async move {
         tokio::select! {
-            () = complete_batch(results, responders, permit) => {}
+            () = complete_batch(results, responders, permit, is_stalled) => {}
             () = stop.cancelled() => {}
         }
     });
@@ -123,24 +124,42 @@ async fn submit(replica: &Replica, proposals: Vec<Proposal>, permit: OwnedSemaph
 
 type WriteResults = BoxStream<'static, Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>>;
 
-async fn complete_batch(results: WriteResults, responders: Vec<Submitted>, permit: OwnedSemaphorePermit) {
-    let mut delivery = pin!(deliver_outcomes(results, responders));
-    if timeout(HOLD_MAX, &mut delivery).await.is_err() {
+async fn complete_batch(
+    results: WriteResults,
+    mut responders: VecDeque<Submitted>,
+    permit: OwnedSemaphorePermit,
+    mut is_stalled: watch::Receiver<bool>,
+) {
+    {
+        let mut delivery = pin!(deliver_outcomes(results, &mut responders));
+        if timeout(HOLD_MAX, &mut delivery).await.is_ok() {
+            return;
+        }
         drop(permit);
-        delivery.await;
+        tokio::select! {
+            biased;
+            () = delivery => return,
+            Ok(_) = is_stalled.wait_for(|is_stalled| *is_stalled) => {}
+        }
+    }
+    // The callers can now turn to another node, instead of waiting for their timeout.
+    for Submitted { commands, responder } in responders {
+        let _ignored = responder.send(vec![Err(ProposeError::Indeterminate); commands]);
     }
 }
 
-/// Delivers the outcomes, which arrive in proposal order.
-async fn deliver_outcomes(mut results: WriteResults, responders: Vec<Submitted>) {
-    for Submitted { commands, responder } in responders {
+/// Delivers the outcomes, which arrive in proposal order. If it is cancelled, the other responders remain.
+async fn deliver_outcomes(mut results: WriteResults, responders: &mut VecDeque<Submitted>) {
+    while let Some(commands) = responders.front().map(|submitted| submitted.commands) {
         let mut outcomes = Vec::with_capacity(commands);
         for _ in 0..commands {
             let Some(Ok(outcome)) = results.next().await else { return };
             outcomes.push(outcome.map(|write| write.response).map_err(to_propose_error));
         }
-        // The caller may have cancelled.
-        let _ignored = responder.send(outcomes);
+        if let Some(Submitted { responder, .. }) = responders.pop_front() {
+            // The caller may have cancelled.
+            let _ignored = responder.send(outcomes);
+        }
     }
 }
 

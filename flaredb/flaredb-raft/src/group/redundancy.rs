@@ -8,10 +8,16 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::time::sleep;
 
 use super::{Group, Replica, current_metrics, empty_replica::PROBE_INTERVAL};
-use crate::simulation;
+use crate::{damage::RaftDir, simulation, types::StoredMembership};
 
 /// The pause after a failure to write the marker.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// Writes the marker for a replica without a log, from the `applied` membership of its state machine. The
+/// marker is lost if the whole Raft directory is. Blocks.
+pub(crate) fn restore_marker(dir: &RaftDir, applied: &StoredMembership, node_id: u64) -> io::Result<()> {
+    if applied.voter_ids().any(|id| id != node_id) { dir.set_has_peers(true) } else { Ok(()) }
+}
 
 /// Keeps the marker in sync with the membership until the replica stops.
 pub(super) async fn run(replica: Arc<Replica>) {

@@ -135,6 +135,16 @@ impl FileSystem for Files {
     }
 }
 
+impl File {
+    /// Tries to read the byte at `offset`. An error has its kind, but no error number.
+    pub(super) fn probe(&self, offset: usize) -> io::Result<usize> {
+        match self {
+            Self::Real(handle) => handle.read(offset, &mut [0]),
+            Self::Simulated(file) => file.read_at(offset, &mut [0]),
+        }
+    }
+}
+
 impl Handle for File {
     fn truncate(&self, offset: usize) -> io::Result<()> {
         match self {

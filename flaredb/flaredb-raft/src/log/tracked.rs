@@ -98,6 +98,12 @@ impl Handle for TrackedFile {
     /// [`super::verify`] has already cut off all bad bytes.
     fn truncate(&self, offset: usize) -> io::Result<()> {
         if offset < self.file.file_size()? {
+            // The engine has dropped the error, so the read is repeated to rule out a cause that is no damage.
+            if let Err(kind @ (io::ErrorKind::OutOfMemory | io::ErrorKind::PermissionDenied)) =
+                self.file.probe(offset).map_err(|error| error.kind())
+            {
+                return Err(io::Error::new(kind, format!("cannot read the Raft log: {kind}")));
+            }
             let cause = io::Error::from_raw_os_error(EIO);
             return Err(damaged(format_args!(
                 "cannot read the verified Raft log from byte {offset}: {cause}"

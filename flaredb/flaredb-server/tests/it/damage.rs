@@ -3,9 +3,11 @@
 mod any_file;
 mod cluster;
 mod copies;
+mod mounts;
 mod repairs;
+mod stalls;
 
-use std::{fs, io, path::PathBuf};
+use std::{fs, path::PathBuf};
 
 use flaredb_client::Error;
 use flaredb_server::Config;
@@ -16,6 +18,7 @@ use self::cluster::Cluster;
 use crate::{
     cloud::wait_for,
     damaged_files::{files, overwrite},
+    read_faults::{FILE_SYSTEM_ERRORS, RESOURCE_ERRORS, error_text},
 };
 
 /// An incompressible value, so that tests can find it in data files.
@@ -205,7 +208,7 @@ async fn single_node_resumes_after_passing_read_errors() {
 
 #[tokio::test]
 async fn passing_errors_of_a_file_system_are_treated_like_eio() {
-    let check = async |pattern: &str, errno: Errno| {
+    let check = async |pattern: &str, errno: i32| {
         let mut cluster = Cluster::start(1, |config| {
             flush_often(config);
             scrub_often(config);
@@ -216,7 +219,7 @@ async fn passing_errors_of_a_file_system_are_treated_like_eio() {
         let reason = if pattern == ".sst" {
             // A running node has the table in its cache.
             cluster.kill(0).await;
-            cluster.fail_reads_with(0, pattern, errno);
+            cluster.read_fault(0).fail(pattern, errno);
             cluster.spawn(0);
             let log = cluster.wait_for_failure(0).await;
             assert!(log.contains("the replica is damaged or unreadable"), "{errno}: {log}");
@@ -224,22 +227,104 @@ async fn passing_errors_of_a_file_system_are_treated_like_eio() {
             cluster.spawn(0);
             log
         } else {
-            cluster.fail_reads_with(0, pattern, errno);
+            cluster.read_fault(0).fail(pattern, errno);
             let reason = cluster.quarantine_reason(0).await;
             cluster.end_read_errors(0);
             reason
         };
 
-        let expected = io::Error::from(errno).to_string();
-        assert!(reason.contains(expected.split(" (").next().unwrap()), "{errno}: {reason}");
+        assert!(reason.contains(&error_text(errno)), "{errno}: {reason}");
 
         cluster.write(1, "after").await;
         cluster.assert_complete().await;
         assert!(!cluster.path(0, "damaged").exists(), "{errno}");
     };
 
-    let errors = [Errno::EUCLEAN, Errno::EBADMSG, Errno::ESTALE];
-    join_all(errors.into_iter().flat_map(|errno| [check(".sst", errno), check(".raftlog", errno)])).await;
+    let checks = FILE_SYSTEM_ERRORS.map(|errno| [check(".sst", errno), check(".raftlog", errno)]);
+    join_all(checks.into_iter().flatten()).await;
+}
+
+#[tokio::test]
+async fn lack_of_resources_at_start_is_no_damage() {
+    let mut cluster = Cluster::start(1, flush_often).await;
+    cluster.write(20, &"x".repeat(8_192)).await;
+    cluster.wait_for_flush(0).await;
+    cluster.kill(0).await;
+
+    for errno in RESOURCE_ERRORS {
+        for pattern in [".sst", ".raftlog"] {
+            cluster.read_fault(0).fail(pattern, errno);
+            cluster.spawn(0);
+            let log = cluster.wait_for_failure(0).await;
+            assert!(log.contains(&error_text(errno)) && !log.contains("damaged"), "{pattern}: {log}");
+            assert!(!cluster.path(0, "damage.txt").exists(), "{pattern}: {log}");
+        }
+    }
+    // These fail the log's replay, after its verification. A read of an open file needs no descriptor.
+    for errno in [Errno::ENOMEM, Errno::EACCES, Errno::EPERM] {
+        cluster.read_fault(0).fail("+.raftlog", errno as i32);
+        cluster.spawn(0);
+        let log = cluster.wait_for_failure(0).await;
+        assert!(log.contains("cannot read the Raft log") && !log.contains("damaged"), "{log}");
+    }
+
+    cluster.end_read_errors(0);
+    cluster.spawn(0);
+    cluster.assert_complete().await;
+}
+
+#[tokio::test]
+async fn lack_of_resources_does_not_confirm_a_read_error() {
+    let mut cluster = Cluster::start(3, flush_often).await;
+    cluster.write(1, MARKER).await;
+    cluster.wait_for_flush(0).await;
+    cluster.kill(0).await;
+    cluster.fail_reads(0, ".sst");
+    cluster.spawn(0);
+    cluster.quarantine_reason(0).await;
+
+    for errno in RESOURCE_ERRORS {
+        cluster.read_fault(0).fail(".sst", errno);
+        wait_for("the node keeps its files", async || {
+            let reason = cluster.quarantine_reason(0).await;
+            let (_, cause) = reason.split_once("keeps its files, because it cannot verify them")?;
+            cause.contains(&error_text(errno)).then_some(())
+        })
+        .await;
+    }
+
+    cluster.end_read_errors(0);
+    cluster.assert_complete().await;
+    assert!(!cluster.path(0, "damaged").exists());
+}
+
+#[tokio::test]
+async fn voter_without_its_raft_directory_rejoins() {
+    let mut cluster = Cluster::start(3, flush_often).await;
+    cluster.write(3, "before").await;
+    cluster.wait_for_flush(0).await;
+    cluster.kill(0).await;
+    fs::remove_dir_all(cluster.path(0, "raft")).unwrap();
+    cluster.write(3, "meanwhile").await;
+
+    cluster.spawn(0);
+
+    cluster.assert_complete().await;
+    assert!(!cluster.log(0).contains("accept-data-loss"));
+    cluster.kill(1).await;
+    cluster.write(1, "with its vote").await;
+}
+
+#[tokio::test]
+async fn single_node_without_its_raft_directory_refuses_to_start() {
+    let mut cluster = Cluster::start(1, flush_often).await;
+    cluster.wait_for_flush(0).await;
+    cluster.kill(0).await;
+    fs::remove_dir_all(cluster.path(0, "raft")).unwrap();
+
+    cluster.spawn(0);
+
+    assert!(cluster.wait_for_failure(0).await.contains("knows of no other voter"));
 }
 
 #[tokio::test]

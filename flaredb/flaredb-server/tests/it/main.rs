@@ -31,6 +31,8 @@ mod namespaces;
 mod overload;
 mod processes;
 mod projects;
+#[path = "../../../flaredb-node/tests/support/read_faults.rs"]
+mod read_faults;
 mod records;
 mod response_size;
 mod restart;

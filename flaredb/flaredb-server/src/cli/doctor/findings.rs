@@ -173,6 +173,8 @@ fn check_conditions(node: &NodeReport) -> Vec<Finding> {
     if !status.quarantined.is_empty() {
         let advice = if status.quarantined.starts_with("the replica is damaged") {
             "keep its files; check its disk, and start any other voter that is down"
+        } else if status.quarantined.starts_with("the replica is stalled") {
+            "check its disk and the kernel's log; if the disk keeps hanging, replace the node"
         } else {
             "keep its data directory for analysis; add a new node with a new id and an empty data directory, then remove this one"
         };
@@ -192,14 +194,15 @@ fn check_conditions(node: &NodeReport) -> Vec<Finding> {
     if findings.is_empty() {
         findings.push(node.finding(Level::Ok, "ready", "ready".to_owned(), ""));
     }
-    let damage = status.conditions.iter().find(|condition| condition.name == "damage");
-    if let Some(notice) = damage.filter(|notice| notice.ok && !notice.reason.is_empty()) {
-        findings.push(node.finding(
-            Level::Warn,
-            "damage",
-            notice.reason.clone(),
-            "check its disk; to end this warning, move those files out of the data directory",
-        ));
+    let notices = [
+        ("damage", "check its disk; to end this warning, move those files out of the data directory"),
+        ("stall", "check its disk and the kernel's log"),
+    ];
+    for (check, advice) in notices {
+        let condition = status.conditions.iter().find(|condition| condition.name == check);
+        if let Some(notice) = condition.filter(|notice| notice.ok && !notice.reason.is_empty()) {
+            findings.push(node.finding(Level::Warn, check, notice.reason.clone(), advice));
+        }
     }
     findings
 }

@@ -7,7 +7,6 @@ use flaredb_client::{Error, RdbClient, Swap};
 use flaredb_proto::v1::NamespaceMode;
 use flaredb_server::Config;
 use futures::{TryStreamExt as _, future::try_join_all};
-use nix::errno::Errno;
 use photon_testkit::TIMEOUT;
 use tokio::{
     process::Command,
@@ -16,7 +15,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::cloud::{Cloud, create_namespace, free_address, wait_for};
+use crate::{
+    cloud::{Cloud, create_namespace, free_address, wait_for},
+    read_faults::{self, EIO, ReadFault},
+};
 
 const PLANTED_BUG: &str = "PHOTON_PLANTED_BUG";
 const RESTART_DELAY: Duration = Duration::from_millis(50);
@@ -53,9 +55,7 @@ pub(super) struct Cluster {
 impl Cluster {
     pub(super) async fn start(size: usize, configure: impl FnMut(&mut Config)) -> Self {
         let cloud = Cloud::new();
-        let mut compiler = Command::new("cc");
-        compiler.args(["-shared", "-fPIC", "-O1", "tests/it/damage/failed_reads.c", "-o"]);
-        assert!(compiler.arg(cloud.path("failed_reads.so")).status().await.unwrap().success());
+        read_faults::compile(&cloud.path("failed_reads.so")).await;
         let members: Vec<SocketAddr> = (0..size).map(|_| free_address()).collect();
         let mut configs: Vec<Config> =
             (1..).zip(&members).map(|(id, address)| cloud.config(id, *address, &members)).collect();
@@ -79,9 +79,7 @@ impl Cluster {
         let log = fs::File::options().append(true).open(log).unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_flaredb"));
         command.arg("serve").arg("--config").arg(config).env_clear().kill_on_drop(true).stderr(log);
-        command
-            .env("LD_PRELOAD", self.cloud.path("failed_reads.so"))
-            .env("FAIL_READS", self.read_fault(node));
+        self.read_fault(node).preload(&self.cloud.path("failed_reads.so"), &mut command);
         command.envs(env::var_os(PLANTED_BUG).map(|bug| (PLANTED_BUG, bug)));
         let stop = CancellationToken::new();
         let mut task = JoinSet::new();
@@ -112,25 +110,17 @@ impl Cluster {
         self.log(node)
     }
 
-    /// The file that makes reads fail. It holds an error number and a part of the affected paths.
-    fn read_fault(&self, node: usize) -> PathBuf {
-        self.cloud.path(&format!("{node}.fail"))
+    pub(super) fn read_fault(&self, node: usize) -> ReadFault {
+        ReadFault(self.cloud.path(&format!("{node}.fail")))
     }
 
     /// Fails reads of the tables and log files whose paths contain `pattern`. No file changes.
     pub(super) fn fail_reads(&self, node: usize, pattern: &str) {
-        self.fail_reads_with(node, pattern, Errno::EIO);
-    }
-
-    pub(super) fn fail_reads_with(&self, node: usize, pattern: &str, errno: Errno) {
-        // The node must never see the file empty, because an empty pattern matches every path.
-        let staged = self.read_fault(node).with_extension("new");
-        fs::write(&staged, format!("{}:{pattern}", errno as i32)).unwrap();
-        fs::rename(staged, self.read_fault(node)).unwrap();
+        self.read_fault(node).fail(pattern, EIO);
     }
 
     pub(super) fn end_read_errors(&self, node: usize) {
-        fs::remove_file(self.read_fault(node)).unwrap();
+        self.read_fault(node).end();
     }
 
     pub(super) fn log(&self, node: usize) -> String {

@@ -1,6 +1,6 @@
 // Preloaded before libc. While the file that FAIL_READS names exists, reads of tables and log files fail. The file
 // holds an error number, a colon, and a part of the affected paths. If that part starts with "+", only reads at an
-// offset above 0 fail.
+// offset above 0 fail. With the error number 0, reads hang instead, until the file is gone.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
@@ -28,11 +28,19 @@ static int fails(int fd, off64_t offset) {
     is_known = is_known && readlink(link, path, sizeof path - 1) > 0;
     close(fault);
     char *pattern;
-    errno = (int)strtol(contents, &pattern, 10);
+    int error = (int)strtol(contents, &pattern, 10);
     pattern++;
     int spares_start = pattern[0] == '+';
     int is_data = is_known && (ends_with(path, ".sst") || ends_with(path, ".raftlog"));
-    return is_data && strstr(path, pattern + spares_start) && (offset > 0 || !spares_start);
+    int is_affected = is_data && strstr(path, pattern + spares_start) && (offset > 0 || !spares_start);
+    if (!is_affected || error != 0) {
+        errno = error;
+        return is_affected;
+    }
+    while (access(getenv("FAIL_READS"), F_OK) == 0) {
+        usleep(20000);
+    }
+    return 0;
 }
 
 ssize_t read(int fd, void *bytes, size_t length) {
