@@ -7,6 +7,7 @@
 
 mod confirm;
 mod context;
+mod duration;
 mod failure;
 mod options;
 mod wait;
@@ -19,6 +20,7 @@ pub use clap_complete::Shell;
 pub use self::{
     confirm::{NonInteractive, confirm},
     context::{Context, ContextError, Contexts},
+    duration::parse_duration,
     failure::{Exit, Misuse, connection_hint, report, usage},
     options::{ConnectionOptions, ConnectionTarget, ConnectionTargetError},
     wait::{cancel_on_signal, with_progress},

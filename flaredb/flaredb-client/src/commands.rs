@@ -1,6 +1,7 @@
 //! The record commands that `flaredb` and `photon db record` share. This is not a stable API.
 
 mod data;
+mod rows;
 mod text;
 mod watch;
 

@@ -41,6 +41,7 @@ mod scan;
 mod sessions;
 pub mod snapshot_file;
 mod strong;
+mod ttl;
 mod watch;
 
 pub use client::RdbClient;
@@ -49,8 +50,9 @@ pub use commits::{CommitSender, Commits};
 pub use config::ClientConfig;
 pub use error::Error;
 pub use flaredb_proto::v1::{
-    CommitRequest, Compare, Conflict, RawRecord, Record, ScanRequest, ScanResponse, SnapshotChunk, Staleness,
-    WatchEvent, WatchResponse, Write, write,
+    CommitRequest, CommitWithTtlRequest, Compare, Conflict, RawRecord, Record, RecordWithTtl, ScanRequest,
+    ScanResponse, ScanWithTtlResponse, SnapshotChunk, Staleness, WatchEvent, WatchResponse, Write,
+    WriteWithTtl, write, write_with_ttl,
 };
 pub use into_bytes::IntoBytes;
 pub use maintenance::{Maintenance, Snapshot};

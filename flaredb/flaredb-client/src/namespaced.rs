@@ -6,7 +6,7 @@
 //! The `cas_` methods need a Strong namespace and the `raw_` methods an Eventual one; in the other mode they
 //! return `FAILED_PRECONDITION`.
 
-use std::{error::Error as _, sync::Arc};
+use std::{error::Error as _, sync::Arc, time::Duration};
 
 use flaredb_proto::{resolve_namespace, v1::ScanRequest};
 use futures::TryStreamExt as _;
@@ -49,10 +49,28 @@ impl RdbClient {
         expected_version: u64,
     ) -> Result<Option<u64>, Status> {
         let swap = self.client.cas_put(&self.namespace, key, value, expected_version).await;
-        match swap.map_err(to_status)? {
-            Swap::Done(version) => Ok(Some(version)),
-            Swap::Conflict { .. } => Ok(None),
-        }
+        Ok(new_version(&swap.map_err(to_status)?))
+    }
+
+    /// Like [`Self::cas_put`], and the record expires after `ttl`.
+    pub async fn cas_put_with_ttl(
+        &mut self,
+        key: Vec<u8>,
+        value: Vec<u8>,
+        expected_version: u64,
+        ttl: Duration,
+    ) -> Result<Option<u64>, Status> {
+        let swap = self.client.cas_put_with_ttl(&self.namespace, key, value, expected_version, ttl).await;
+        Ok(new_version(&swap.map_err(to_status)?))
+    }
+
+    /// Like [`Self::cas_get`], with the time that the record has left unless it is permanent.
+    pub async fn cas_get_with_ttl(
+        &mut self,
+        key: Vec<u8>,
+    ) -> Result<Option<(u64, Vec<u8>, Option<Duration>)>, Status> {
+        let record = self.client.get_with_ttl(&self.namespace, key).await.map_err(to_status)?;
+        Ok(record.map(|record| (record.version, record.value.to_vec(), record.time_left())))
     }
 
     /// Deletes a record if it has `expected_version`. Returns false if it has another version or is absent.
@@ -116,6 +134,13 @@ impl RdbClient {
         let records = self.client.scan_prefix(&self.namespace, prefix);
         let pairs = records.map_ok(|record| (Vec::from(record.key), Vec::from(record.value)));
         pairs.try_collect().await.map_err(to_status)
+    }
+}
+
+fn new_version(swap: &Swap) -> Option<u64> {
+    match swap {
+        Swap::Done(version) => Some(*version),
+        Swap::Conflict { .. } => None,
     }
 }
 

@@ -4,6 +4,7 @@
 
 mod admin;
 mod eventual;
+mod expiry;
 mod idempotency;
 mod moves;
 mod quotas;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flaredb_proto::v1::{
-    Conflict, Conflicts, FlareRequest, FlareResponse, NamespaceMode, QuotaCommand, Refused,
+    Conflict, Conflicts, ExpiryCommand, FlareRequest, FlareResponse, NamespaceMode, QuotaCommand, Refused,
     flare_request::Command, flare_response::Outcome, refused::Reason,
 };
 use prost::Message as _;
@@ -61,10 +62,7 @@ pub(crate) fn apply_request(
     let request = request.map_err(|source| EngineError::Command { index, source })?;
     let result = match request.command {
         Some(command) => dispatch(transaction, command),
-        None => {
-            let change = QuotaCommand::decode(command.clone()).ok().and_then(|command| command.change);
-            quotas::apply(transaction, change.ok_or(EngineError::UnknownCommand { index })?)
-        }
+        None => dispatch_newer(transaction, index, command),
     };
     let outcome = match result {
         Ok(outcome) => outcome,
@@ -80,7 +78,7 @@ fn dispatch(transaction: &mut Transaction<'_>, command: Command) -> CommandResul
     match command {
         Command::CasPut(put) => strong::put(transaction, put),
         Command::CasDelete(delete) => strong::delete(transaction, delete),
-        Command::CasCommit(commit) => strong::commit(transaction, commit),
+        Command::CasCommit(commit) => strong::commit(transaction, commit, &[]),
         Command::KvPut(put) => eventual::put(&mut transaction.batch, put),
         Command::KvDelete(delete) => eventual::delete(&mut transaction.batch, delete),
         Command::CreateNamespace(create) => admin::create(transaction, create),
@@ -96,6 +94,17 @@ fn dispatch(transaction: &mut Transaction<'_>, command: Command) -> CommandResul
         Command::AuditState(_) | Command::AuditVerdict(_) => {
             Err(rejection(Reason::Invalid, "an audit in the middle of a batch"))
         }
+    }
+}
+
+/// Applies a command that [`FlareRequest`] has no field for.
+fn dispatch_newer(transaction: &mut Transaction<'_>, index: u64, command: &Bytes) -> CommandResult {
+    if let Ok(QuotaCommand { change: Some(change) }) = QuotaCommand::decode(command.clone()) {
+        return quotas::apply(transaction, change);
+    }
+    match ExpiryCommand::decode(command.clone()) {
+        Ok(command) if command != ExpiryCommand::default() => expiry::apply(transaction, command),
+        _ => Err(EngineError::UnknownCommand { index }.into()),
     }
 }
 

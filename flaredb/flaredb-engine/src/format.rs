@@ -25,10 +25,13 @@ pub const FIRST: u32 = 1;
 
 /// The newest format that this release supports. Format 3 stores a digest of the request with each
 /// idempotency id.
-pub const NEWEST: u32 = PROJECTS;
+pub const NEWEST: u32 = EXPIRY;
 
 /// The format that adds the namespaces of projects, and changes of quotas.
 pub const PROJECTS: u32 = 4;
+
+/// The format that adds records with a time to live.
+pub const EXPIRY: u32 = 5;
 
 /// The first byte of a raise command.
 const RAISE_MARKER: u8 = 0;
@@ -48,8 +51,8 @@ pub fn raised_by(command: &[u8]) -> Option<u32> {
 /// not count.
 fn oldest_compatible(format: u32) -> u32 {
     // Earlier formats ignore the digest that format 3 appends to an idempotency id's row. Format 4 adds
-    // commands, but no kind of row.
-    if format <= PROJECTS { FIRST } else { format }
+    // commands, but no kind of row. The rows of format 5 are checked with their namespace.
+    if format <= EXPIRY { FIRST } else { format }
 }
 
 /// Checks that a state in format `own` can restore a snapshot whose format row is `saved`.

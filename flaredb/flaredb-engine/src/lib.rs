@@ -13,7 +13,7 @@
 //! - Where releases differ in how they apply a command, the state's [`mod@format`] selects the behaviour.
 //!
 //! # Scope
-//! This crate does not deal with consensus, networking or time. It is the only crate that links RocksDB.
+//! This crate does not deal with consensus or networking, and reads no clock. It is the only crate that links RocksDB.
 //!
 //! # Storage layout
 //! | column family | key | value |
@@ -22,7 +22,7 @@
 //! | `cas` | namespace, escaped key, version, put or delete | a Strong record's value, for its newest version and those visible at retained revisions |
 //! | `hist` | namespace, revision, position | the events of each revision, for watches |
 //! | `ids` | namespace, idempotency id | the revision that the request wrote, and from format 3 on a digest of the request |
-//! | `raw` | namespace, key | the winning value or tombstone in an Eventual namespace; aux rows in other namespaces |
+//! | `raw` | namespace, key | the winning value or tombstone in an Eventual namespace; aux rows in other namespaces, such as those of expiring records |
 
 mod apply;
 mod aux_rows;
@@ -37,6 +37,7 @@ mod disk_timer;
 mod engine;
 mod error;
 mod events;
+mod expiry;
 mod files;
 mod fingerprint;
 pub mod format;
@@ -69,6 +70,7 @@ pub use disk_timer::DiskTimer;
 pub use engine::{Durability, Engine, Options, RegionId};
 pub use error::{EngineError, OpenError, ReadError};
 pub use events::{EventBatch, EventLimits, EventRecord, RevisionEvents};
+pub use expiry::ExpiryTimer;
 pub use files::{PinnedFiles, VerifiedFiles};
 pub use install::Install;
 pub use integrity::{VerifyCursor, is_read_error, is_resource_error};

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use flaredb_proto::v1::{self, Forgetting, Move, NamespaceMode, r#move::State};
+use flaredb_proto::v1::{self, ExpiryState, Forgetting, Move, NamespaceMode, r#move::State};
 use prost::Message as _;
 
 use crate::EngineError;
@@ -48,6 +48,7 @@ pub struct NamespaceInfo {
     pub history_bytes: u64,
     /// Progress of deleting the rows of compacted revisions.
     pub(crate) compaction_cursor: Forgetting,
+    pub(crate) expiry: ExpiryState,
 }
 
 impl From<NamespaceInfo> for v1::Namespace {
@@ -75,6 +76,11 @@ impl NamespaceInfo {
     /// Returns the ID of the owning project, or `None` for a system namespace.
     pub fn project(&self) -> Option<&str> {
         flaredb_proto::split_project_namespace(&self.name).map(|(project, _)| project)
+    }
+
+    /// The number of records that have a time to live.
+    pub fn expiring_records(&self) -> u64 {
+        self.expiry.records
     }
 
     /// Returns the migration if another store currently serves the records, or `None` if this one does.
@@ -127,15 +133,19 @@ impl NamespaceInfo {
             moving: None,
             history_bytes: 0,
             compaction_cursor: Forgetting::default(),
+            expiry: ExpiryState::default(),
         }
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        v1::Namespace::from(self.clone()).encode_to_vec()
+        let mut row = v1::Namespace::from(self.clone()).encode_to_vec();
+        row.extend(self.expiry.encode_to_vec());
+        row
     }
 
     pub(crate) fn decode(row: &[u8]) -> Result<Self, EngineError> {
         const CORRUPT: EngineError = EngineError::Corrupt { what: "namespace row" };
+        let expiry = ExpiryState::decode(row).map_err(|_error| CORRUPT)?;
         let row = v1::Namespace::decode(row).map_err(|_error| CORRUPT)?;
         if row.mode() == NamespaceMode::Unspecified {
             return Err(CORRUPT);
@@ -155,6 +165,7 @@ impl NamespaceInfo {
             moving: row.r#move.map(Arc::new),
             history_bytes: row.history_bytes,
             compaction_cursor: row.forgetting.unwrap_or_default(),
+            expiry,
         })
     }
 }

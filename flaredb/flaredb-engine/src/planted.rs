@@ -46,6 +46,25 @@ pub(crate) const fn has(_bug: Bug) -> bool {
     false
 }
 
+#[cfg(feature = "planted")]
+static EARLY_EXPIRY: std::sync::OnceLock<()> = std::sync::OnceLock::new();
+
+/// Makes the expiry timer count jumps of its clock. It is no variant of [`Bug`], which is released.
+#[cfg(feature = "planted")]
+pub fn plant_early_expiry() {
+    EARLY_EXPIRY.get_or_init(|| ());
+}
+
+#[cfg(feature = "planted")]
+pub(crate) fn has_early_expiry() -> bool {
+    EARLY_EXPIRY.get().is_some()
+}
+
+#[cfg(not(feature = "planted"))]
+pub(crate) const fn has_early_expiry() -> bool {
+    false
+}
+
 type Row = (Vec<u8>, Vec<u8>);
 
 static DELAYED_ROWS: Mutex<BTreeMap<PathBuf, Row>> = Mutex::new(BTreeMap::new());

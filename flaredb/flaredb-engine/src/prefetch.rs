@@ -17,12 +17,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use flaredb_proto::v1::{FlareRequest, flare_request::Command};
+use flaredb_proto::v1::{ExpiryCommand, FlareRequest, flare_request::Command};
 use prost::Message as _;
 
 use crate::{
     DiskTimer, Engine, EngineError, Entry, NamespaceId, Region,
     engine::{IDS, RAW},
+    expiry::rows::{self, Lifetime},
     fingerprint::Fingerprint,
     keys,
     recent::NewestRow,
@@ -64,13 +65,37 @@ impl Region {
     pub fn prefetch(&self, entries: &[Entry<'_>]) {
         let mut lookups = Vec::new();
         for command in entries.iter().filter_map(|entry| entry.command) {
-            if lookups.len() < LOOKUPS_MAX
-                && let Ok(FlareRequest { command: Some(command) }) = FlareRequest::decode(command.clone())
-            {
+            if lookups.len() >= LOOKUPS_MAX {
+                break;
+            }
+            if let Ok(FlareRequest { command: Some(command) }) = FlareRequest::decode(command.clone()) {
                 add_lookups(command, &mut lookups);
+            } else if let Ok(command) = ExpiryCommand::decode(command.clone()) {
+                self.add_expiry_lookups(command, &mut lookups);
             }
         }
         self.load_all(lookups);
+    }
+
+    fn add_expiry_lookups(&self, command: ExpiryCommand, lookups: &mut Vec<Lookup>) {
+        if let Some(commit) = command.commit.and_then(|expiring| expiring.commit) {
+            let namespace = NamespaceId(commit.namespace_id);
+            let row_keys = commit.writes.iter().map(|write| rows::lifetime_key(&write.key));
+            lookups.extend(row_keys.map(|key| Lookup::Row(RAW, keys::record(namespace, &key))));
+            add_lookups(Command::CasCommit(commit), lookups);
+        }
+        let rows_max = rows::rows_per_tick(&command.ticks);
+        for tick in &command.ticks {
+            let namespace = NamespaceId(tick.namespace_id);
+            let range = self.with_namespace(namespace, |info| rows::due_range(&info.expiry, tick.clock_ms));
+            let Some((start, end)) = range.flatten() else { continue };
+            // An error is left for `apply` to meet and report.
+            for (row_key, row) in self.aux_rows(namespace, &start, &end, rows_max).unwrap_or_default() {
+                if let Ok((_, key)) = Lifetime::from_queue(&row_key, &row) {
+                    lookups.push(Lookup::Record(namespace, key));
+                }
+            }
+        }
     }
 
     /// Like [`Region::prefetch`], for a custom command set that will read these records.

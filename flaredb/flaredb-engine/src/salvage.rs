@@ -4,6 +4,7 @@
 //! its own rows. The other tables still supply theirs for that key range, so a record in it may be missing,
 //! outdated, or back after its deletion. The copy's counters and history are then made to match its records.
 
+mod expiry;
 mod manifest;
 mod mend;
 mod rows;

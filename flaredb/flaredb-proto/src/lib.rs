@@ -5,6 +5,7 @@
 
 pub mod limits;
 mod prefix;
+mod ttl;
 pub mod validate;
 
 pub use prefix::prefix_end;

@@ -25,6 +25,8 @@ pub const CONFLICT_BYTES_MAX: usize = 8 << 20;
 pub const NAMESPACES_MAX: usize = 4_096;
 /// The maximum number of namespaces of all projects together. The rest is kept for system namespaces.
 pub const PROJECT_NAMESPACES_MAX: usize = 3_840;
+/// Longest time to live: ten years.
+pub const TTL_MS_MAX: u64 = 3_653 * 86_400_000;
 /// Longest idempotency id.
 pub const IDEMPOTENCY_ID_BYTES_MAX: usize = 64;
 /// Longest name of a namespace.

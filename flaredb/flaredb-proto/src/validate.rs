@@ -7,7 +7,7 @@
 use crate::{
     limits::{
         BATCH_BYTES_MAX, BATCH_OPS_MAX, GET_KEYS_MAX, IDEMPOTENCY_ID_BYTES_MAX, KEY_BYTES_MAX,
-        NAMESPACE_BYTES_MAX, VALUE_BYTES_MAX,
+        NAMESPACE_BYTES_MAX, TTL_MS_MAX, VALUE_BYTES_MAX,
     },
     resolve_namespace, split_project_namespace,
     v1::{
@@ -132,6 +132,23 @@ pub fn scan(request: &ScanRequest) -> ValidationResult {
         Some(fold) => check_size("fold.delimiter", fold.delimiter.len(), KEY_BYTES_MAX),
         None => Ok(()),
     }
+}
+
+/// Validates the time to live of each write. Only a put may have one.
+pub fn ttls(writes: &[Write], ttls_ms: &[u64]) -> ValidationResult {
+    for (write, ttl_ms) in writes.iter().zip(ttls_ms) {
+        if *ttl_ms > TTL_MS_MAX {
+            return invalid(
+                "ttl_ms",
+                ttl_ms.to_string(),
+                format!("at most {TTL_MS_MAX}, which is ten years"),
+            );
+        }
+        if *ttl_ms > 0 && !matches!(write.op, Some(Op::Put(_))) {
+            return invalid("ttl_ms", "a time to live for a delete", "0, or a put");
+        }
+    }
+    Ok(())
 }
 
 /// Validates a batch: at most 1,024 operations and 8 MiB, with no key written twice.

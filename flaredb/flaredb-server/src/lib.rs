@@ -25,6 +25,7 @@ mod clock;
 mod cluster_time;
 pub mod config;
 mod default_namespace;
+mod expiry;
 mod history;
 mod leader;
 mod metrics;

@@ -10,14 +10,14 @@ use std::{collections::BTreeMap, ops::Deref, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use flaredb_engine::{
-    Applied, EngineError, Entry, NamespaceId, NamespaceInfo, REUSED_IDEMPOTENCY_ID, format,
+    Applied, EngineError, Entry, ExpiryTimer, NamespaceId, NamespaceInfo, REUSED_IDEMPOTENCY_ID, format,
 };
 use flaredb_node::{Commands, Host, Hosted, NotProposed, SpaceError, reads};
 use flaredb_proto::{
     DEFAULT_NAMESPACE,
     v1::{
-        Conflict, FlareRequest, FlareResponse, NamespaceMode, QuotaCommand, Refused, flare_request::Command,
-        flare_response::Outcome, quota_command::Change, refused::Reason,
+        Conflict, ExpiringCommit, ExpiryCommand, FlareRequest, FlareResponse, NamespaceMode, QuotaCommand,
+        Refused, flare_request::Command, flare_response::Outcome, quota_command::Change, refused::Reason,
     },
 };
 use flaredb_raft::{ProposeError, ReadError, Role};
@@ -72,7 +72,7 @@ impl Commands for FlareCommands {
     }
 
     fn is_heavy(&self, command: &[u8]) -> bool {
-        is_compaction(command)
+        is_compaction(command) || ExpiryTimer::is_command(command)
     }
 
     fn is_watched(&self) -> bool {
@@ -80,12 +80,15 @@ impl Commands for FlareCommands {
     }
 
     fn makes_room(&self, command: &[u8]) -> bool {
+        if ExpiryTimer::is_command(command) {
+            return true;
+        }
         let command = FlareRequest::decode(command).ok().and_then(|request| request.command);
         command.is_some_and(|command| reclaims_space(&command) || budget::is_deletion(&self.0, &command))
     }
 
     /// Distinguishes FlareDB's data from ChainFire's: ChainFire's single Strong namespace has aux rows,
-    /// FlareDB's have none.
+    /// FlareDB's have only those of expiring records, which start with `0xff`.
     fn owns_state(&self) -> bool {
         let is_flaredb_namespace = |info: &NamespaceInfo| {
             info.mode != NamespaceMode::Strong
@@ -168,6 +171,13 @@ impl Region {
             .await
     }
 
+    /// Proposes a command of an [`ExpiryTimer`]. It may use the disk's reserve, because expiry frees space.
+    pub(crate) async fn propose_tick(&self, command: Bytes) -> Result<Outcome, RequestError> {
+        decode_outcome(
+            self.proposals.propose_for(PLACEHOLDER, true, command.len(), || command.clone()).await?,
+        )
+    }
+
     /// Proposes a change of quotas.
     pub(crate) async fn change_quota(&self, route: Route, change: Change) -> Result<Outcome, RequestError> {
         self.check_quota_support()?;
@@ -188,13 +198,24 @@ impl Region {
         route: Route,
         namespace: &NamespaceInfo,
         command: Command,
+        ttls_ms: &[u64],
     ) -> Result<Outcome, RequestError> {
         let admission = reads::lookup(|| self.budget.admit(&self.state, namespace, &command)).await;
         // The leader applies no budget to forwarded writes, so this node's decision is final for them.
         if admission.is_err() && route == Route::Local {
             self.check_leader()?;
         }
-        self.submit(route, namespace.id, admission?, FlareRequest { command: Some(command) }).await
+        let frees_space = admission?;
+        match command {
+            Command::CasCommit(commit) if ttls_ms.iter().any(|ttl_ms| *ttl_ms > 0) => {
+                let commit = ExpiringCommit { commit: Some(commit), ttls_ms: ttls_ms.to_vec() };
+                let request = ExpiryCommand { commit: Some(commit), ticks: Vec::new() };
+                Box::pin(self.submit(route, namespace.id, false, request)).await
+            }
+            command => {
+                self.submit(route, namespace.id, frees_space, FlareRequest { command: Some(command) }).await
+            }
+        }
     }
 
     async fn submit(
@@ -223,14 +244,26 @@ impl Region {
         mode: NamespaceMode,
         command: impl Fn(u32) -> Command,
     ) -> Result<WriteOutcome, RequestError> {
+        self.write_with_ttls(route, name, mode, command, &[]).await
+    }
+
+    /// Like [`Region::write`]. `ttls_ms` has the time to live of each write of a `CasCommit`, or is empty.
+    pub(crate) async fn write_with_ttls(
+        &self,
+        route: Route,
+        name: &str,
+        mode: NamespaceMode,
+        command: impl Fn(u32) -> Command,
+        ttls_ms: &[u64],
+    ) -> Result<WriteOutcome, RequestError> {
         let mut namespace = self.writable_namespace(route, name, mode).await?;
-        let mut outcome = self.propose_in(route, &namespace, command(namespace.id.0)).await?;
+        let mut outcome = self.propose_in(route, &namespace, command(namespace.id.0), ttls_ms).await?;
         if is_refused(&outcome, Reason::NoSuchNamespace) {
             // The namespace may have been recreated with a new id that this replica has not applied yet.
             // Nothing was written, so a retry is safe.
             self.read_index().await?;
             namespace = self.writable_namespace(route, name, mode).await?;
-            outcome = self.propose_in(route, &namespace, command(namespace.id.0)).await?;
+            outcome = self.propose_in(route, &namespace, command(namespace.id.0), ttls_ms).await?;
         }
         if is_refused(&outcome, Reason::Moved) {
             // This replica may not have applied the move yet, and needs it to report the destination.

@@ -6,8 +6,8 @@ use flaredb_node::salvage::{Doubts, Salvage, applied_at};
 use flaredb_proto::{
     prefix_end,
     v1::{
-        CasCommit, Compare, FlareRequest, QuotaCommand, Write, flare_request::Command,
-        flare_response::Outcome, quota_command::Change, write::Op,
+        CasCommit, Compare, ExpiringCommit, ExpiryCommand, FlareRequest, QuotaCommand, Write,
+        flare_request::Command, flare_response::Outcome, quota_command::Change, write::Op,
     },
 };
 use prost::Message as _;
@@ -17,6 +17,8 @@ use crate::region::{FIRST_REGION, FlareCommands};
 impl Salvage for FlareCommands {
     const SERVICE: &'static str = "flaredb";
     const REGION: u64 = FIRST_REGION;
+    const AUX_ROWS_LOSS: Option<&'static str> =
+        Some("records may have lost their time to live, and be permanent");
 
     fn open(engine: &Engine) -> Result<Self, EngineError> {
         engine.region(RegionId(FIRST_REGION)).map(Self)
@@ -35,7 +37,9 @@ impl Salvage for FlareCommands {
     fn apply_in_doubt(&self, index: u64, command: &Bytes, doubts: &mut Doubts) -> Result<(), ReadError> {
         let apply =
             |command: &Bytes| self.0.apply(&[Entry { index, command: Some(command) }], applied_at(index));
-        let Some(mut commit) = decode_commit(command) else {
+        let expiring = ExpiryCommand::decode(command.clone()).ok().and_then(|command| command.commit);
+        let ExpiringCommit { commit, ttls_ms } = expiring.unwrap_or_default();
+        let Some(mut commit) = commit.or_else(|| decode_commit(command)) else {
             let waived = self.waive_lost_budget(command, doubts)?;
             return Ok(apply(waived.as_ref().unwrap_or(command)).map(drop)?);
         };
@@ -68,8 +72,7 @@ impl Salvage for FlareCommands {
         let revision =
             || self.0.namespaces().iter().find(|info| info.id == namespace).map(|info| info.revision);
         let revision_before = revision();
-        let request = FlareRequest { command: Some(Command::CasCommit(commit)) };
-        let outcome = apply(&request.encode_to_vec().into())?.pop().and_then(|response| response.outcome);
+        let outcome = apply(&encode_commit(commit, ttls_ms))?.pop().and_then(|response| response.outcome);
         if let Some(Outcome::Done(done)) = outcome
             && deletes_lost_record
             && revision_before == Some(done)
@@ -102,6 +105,14 @@ impl FlareCommands {
 
 fn is_delete(write: &Write) -> bool {
     matches!(write.op, Some(Op::Delete(_)))
+}
+
+fn encode_commit(commit: CasCommit, ttls_ms: Vec<u64>) -> Bytes {
+    if ttls_ms.is_empty() {
+        return FlareRequest { command: Some(Command::CasCommit(commit)) }.encode_to_vec().into();
+    }
+    let commit = Some(ExpiringCommit { commit: Some(commit), ttls_ms });
+    ExpiryCommand { commit, ticks: Vec::new() }.encode_to_vec().into()
 }
 
 /// Decodes any write to a Strong namespace as the equivalent commit.

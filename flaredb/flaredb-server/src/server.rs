@@ -24,8 +24,8 @@ use photon_runtime::{ConfigError, Context, GrpcServer, Service, StartError, Star
 use tonic::service::interceptor::InterceptedService;
 
 use crate::{
-    capacity, cluster_time, config::Config, leader, metrics::NamespaceSizes, node::Node, service::Api,
-    status, tenants::Tenants,
+    capacity, cluster_time, config::Config, expiry, leader, metrics::NamespaceSizes, node::Node,
+    service::Api, status, tenants::Tenants,
 };
 
 /// RPCs that are exempt from the request deadline. Watches and read streams are long-lived, and a snapshot's
@@ -162,6 +162,8 @@ fn start_background_tasks(node: &Arc<Node>, config: &Config, context: &Context) 
         background.audit(schedule);
         let cleanup = leader::run_compaction(Arc::clone(node), Arc::clone(region), config.storage());
         context.tasks.spawn_critical("history", until(context.tasks.shutdown(), cleanup));
+        let expiry = expiry::run(Arc::clone(region));
+        context.tasks.spawn_critical("expiry", until(context.tasks.shutdown(), expiry));
     }
     let monitor = capacity::monitor(Arc::clone(node), context.health.notice("capacity"));
     context.tasks.spawn_critical("capacity", until(context.tasks.shutdown(), monitor));

@@ -11,10 +11,11 @@ use flaredb_engine::{
     format,
 };
 use flaredb_proto::v1::{
-    Conflict, FlareRequest, FlareResponse, flare_request::Command, flare_response::Outcome,
+    Conflict, ExpiringCommit, ExpiryCommand, FlareRequest, FlareResponse, flare_request::Command,
+    flare_response::Outcome,
 };
 use flaredb_raft::{ChangeError, Group, ProposeError};
-use prost::Message as _;
+use prost::Message;
 
 use crate::{
     checker::Checker,
@@ -44,6 +45,7 @@ pub(crate) enum AdminOp {
 #[derive(Clone, Debug)]
 pub(crate) enum ClientRequest {
     Write(Command),
+    Expiring(ExpiringCommit),
     Get(Bytes),
     /// A linearizable scan of all keys, at the current revision or the given one.
     Scan(Option<u64>),
@@ -78,7 +80,7 @@ impl fmt::Display for ClientRequest {
         match self {
             Self::Write(Command::CasPut(put)) => write!(f, "put {:?}={:?}", put.key, put.value),
             Self::Write(Command::CasDelete(delete)) => write!(f, "delete {:?}", delete.key),
-            Self::Write(_) => write!(f, "write"),
+            Self::Write(_) | Self::Expiring(_) => write!(f, "write"),
             other => write!(f, "{other:?}"),
         }
     }
@@ -109,7 +111,10 @@ pub(crate) struct Frontend {
 impl Frontend {
     pub(crate) async fn handle(&self, request: ClientRequest) -> ClientResponse {
         match request {
-            ClientRequest::Write(command) => self.write(command).await,
+            ClientRequest::Write(command) => self.write(FlareRequest { command: Some(command) }).await,
+            ClientRequest::Expiring(commit) => {
+                self.write(ExpiryCommand { commit: Some(commit), ticks: Vec::new() }).await
+            }
             ClientRequest::Get(key) => self.get(&key).await,
             ClientRequest::Scan(revision) => self.scan(revision).await,
             ClientRequest::Events(from) => self.events(from),
@@ -120,8 +125,8 @@ impl Frontend {
         }
     }
 
-    async fn write(&self, command: Command) -> ClientResponse {
-        let command = Bytes::from(FlareRequest { command: Some(command) }.encode_to_vec());
+    async fn write(&self, command: impl Message) -> ClientResponse {
+        let command = Bytes::from(command.encode_to_vec());
         let decode_result = match self.group.propose(command.clone()).await {
             Ok(response) => {
                 self.check_durability(&command);

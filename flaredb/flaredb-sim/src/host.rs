@@ -16,13 +16,14 @@ use flaredb_raft::{
     CheckpointConfig, Connector, FatalHook, LogConfig, Node, NodeConfig, OpenError, RaftDir, Timing,
     TransportServer,
 };
-use tokio::{runtime::Runtime, sync::mpsc, time::Instant};
+use tokio::{runtime::Runtime, sync::mpsc, task::JoinHandle, time::Instant};
 use tokio_util::task::TaskTracker;
 
 use crate::{
     checker::Checker,
     disk::{Disk, INJECTED_FAILURE, Mount},
     durable::DurabilityTracker,
+    expiry,
     frontend::Frontend,
     net::{Inbound, Net},
     replica::{InstallFailpoint, Replica},
@@ -31,6 +32,8 @@ use crate::{
 };
 
 const REGION: u64 = 1;
+/// The speed of the fastest clock, in thousandths.
+pub(crate) const CLOCK_RATE_MAX: u64 = 1100;
 /// Part of the Raft log's error message after raft-engine panics, which it does when a sync fails.
 const PANICKED: &str = "panicked";
 
@@ -97,13 +100,15 @@ pub(crate) struct Host {
     clock_rate: u64,
     /// Injects a crash into a snapshot installation.
     pub(crate) install_failpoint: InstallFailpoint,
+    /// Set if the node runs an expiry timer.
+    pub(crate) expiry_rng: Option<SeededRng>,
 }
 
 impl Host {
     pub(crate) fn new(id: u64, env: ClusterEnv, dir: &Path, mut rng: SeededRng) -> Result<Self> {
         let dir = dir.join(id.to_string());
         fs::create_dir_all(&dir)?;
-        let clock_rate = rng.between(900, 1100);
+        let clock_rate = rng.between(900, CLOCK_RATE_MAX);
         let disk = Disk::new(rng);
         env.durability.add(id, Arc::clone(&disk));
         let install_failpoint = InstallFailpoint::default();
@@ -118,6 +123,7 @@ impl Host {
             process: None,
             missed_ms: 0,
             paused: false,
+            expiry_rng: None,
             install_failpoint,
         })
     }
@@ -152,6 +158,7 @@ impl Host {
             stage: Arc::clone(&stage),
             exited: Arc::clone(&exited),
             install_failpoint: self.install_failpoint.clone(),
+            expiry_rng: self.expiry_rng.as_mut().map(SeededRng::fork),
         };
         runtime.spawn(setup.run());
         let started_at = runtime.block_on(async { Instant::now() });
@@ -320,6 +327,7 @@ struct Setup {
     stage: Arc<Mutex<Stage>>,
     exited: Arc<AtomicBool>,
     install_failpoint: InstallFailpoint,
+    expiry_rng: Option<SeededRng>,
 }
 
 impl Setup {
@@ -351,7 +359,10 @@ impl Setup {
         match self.open(&tasks).await {
             Ok((node, frontend)) => {
                 self.set_stage(Stage::Serving(frontend.clone()));
+                let timer =
+                    self.expiry_rng.take().map(|rng| tasks.spawn(expiry::run_timer(frontend.clone(), rng)));
                 self.serve(&node, &frontend, &tasks).await;
+                timer.inspect(JoinHandle::abort);
                 self.set_stage(Stage::Starting);
                 drop(frontend);
                 node.shutdown().await;

@@ -30,6 +30,8 @@
 //! whose clients have seen newer revisions (`restore`). Some also lose their leader while syncs are slow, and
 //! must elect and keep another (`slow_syncs`).
 //!
+//! Runs with an even seed also write records that expire, under clocks that jump (`expiry`).
+//!
 //! `checker` and `world` verify the invariants throughout the run: log matching, leader completeness, state
 //! machine order, and purged ≤ flushed ≤ applied ≤ committed. `durable` verifies that a write is on a quorum
 //! of disks when it is acknowledged. `oracle` compares the responses that clients received with the final
@@ -40,6 +42,7 @@ mod client;
 mod disk;
 mod durable;
 mod entropy;
+mod expiry;
 mod frontend;
 mod history;
 mod host;

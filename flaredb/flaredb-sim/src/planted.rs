@@ -31,6 +31,8 @@ pub(crate) enum Bug {
     ForgetInstallation,
     /// A backup is restored without advancing its revisions.
     RestoreAsSaved,
+    /// The expiry timer counts jumps of its clock.
+    EarlyExpiry,
 }
 
 impl Bug {
@@ -56,6 +58,7 @@ pub(crate) fn plant(bug: Bug) -> anyhow::Result<()> {
         Bug::VersionReset => engine::plant(engine::Bug::VersionReset),
         Bug::NoTombstone => engine::plant(engine::Bug::NoTombstone),
         Bug::PositionOutsideBatch => engine::plant(engine::Bug::PositionOutsideBatch),
+        Bug::EarlyExpiry => engine::plant_early_expiry(),
         Bug::RestoreAsSaved => RESTORES_AS_SAVED.store(true, Ordering::Relaxed),
     }
     Ok(())

@@ -14,8 +14,8 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use crate::{
     client::Client,
     disk::INJECTED_FAILURE,
-    entropy,
-    frontend::{ClientRequest, ClientResponse, EVENTUAL, STRONG},
+    entropy, expiry,
+    frontend::{AdminOp, ClientRequest, ClientResponse, EVENTUAL, STRONG},
     history::History,
     nemesis::Nemesis,
     oracle::{FinalState, Oracle},
@@ -73,6 +73,7 @@ pub(crate) fn simulate(seed: u64, dir: &Path, verbose: bool) -> Result<Verdict> 
         revisions: 0,
         backup_at_ms,
         backup: None,
+        has_expiry: seed.is_multiple_of(2),
     };
     if let Err(error) = run.execute(&mut world) {
         world.checker.report(format_args!("{error:#}"));
@@ -110,11 +111,16 @@ struct Run {
     /// When a backup is saved, if at all.
     backup_at_ms: Option<u64>,
     backup: Option<Backup>,
+    /// Whether the run has records that expire. It then starts in the newest format.
+    has_expiry: bool,
 }
 
 impl Run {
     fn execute(&mut self, world: &mut World) -> Result<()> {
-        set_up_cluster(world)?;
+        for host in &mut world.hosts {
+            host.expiry_rng = self.has_expiry.then(|| self.rng.fork());
+        }
+        set_up_cluster(world, self.has_expiry)?;
         let stop = CancellationToken::new();
         let tasks = TaskTracker::new();
         self.start_clients(world, &stop, &tasks);
@@ -145,6 +151,10 @@ impl Run {
             slow_syncs::check_failover(world, &mut self.rng)?;
             check_recovery(world)?;
         }
+        if self.has_expiry && world.checker.has_no_findings() {
+            expiry::check(world)?;
+            check_recovery(world)?;
+        }
         let final_state = read_final_state(world)?;
         self.revisions = final_state.revisions.len();
         let ops = self.history.ops();
@@ -166,6 +176,15 @@ impl Run {
     }
 
     fn start_clients(&mut self, world: &World, stop: &CancellationToken, tasks: &TaskTracker) {
+        if self.has_expiry {
+            let client = expiry::run_client(
+                world.net.clone(),
+                world.hosts.len() as u64,
+                self.rng.fork(),
+                stop.clone(),
+            );
+            drop(tasks.spawn_on(client, world.clients.handle()));
+        }
         for id in 1..=CLIENTS + WATCHERS {
             let client = Client {
                 id,
@@ -199,11 +218,15 @@ pub(crate) fn start(world: &mut World) -> Result<()> {
 }
 
 /// Starts all nodes and creates the namespaces.
-fn set_up_cluster(world: &mut World) -> Result<()> {
+fn set_up_cluster(world: &mut World, has_expiry: bool) -> Result<()> {
     start(world)?;
-    for (name, mode, id) in
-        [("strong", NamespaceMode::Strong, STRONG), ("eventual", NamespaceMode::Eventual, EVENTUAL)]
-    {
+    let mut namespaces =
+        vec![("strong", NamespaceMode::Strong, STRONG), ("eventual", NamespaceMode::Eventual, EVENTUAL)];
+    if has_expiry {
+        retry_until_done(world, &ClientRequest::Change(AdminOp::Upgrade))?;
+        namespaces.push((expiry::NAME, NamespaceMode::Strong, expiry::EXPIRING));
+    }
+    for (name, mode, id) in namespaces {
         let request = CreateNamespaceRequest {
             name: name.to_owned(),
             mode: mode.into(),

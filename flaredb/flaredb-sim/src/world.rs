@@ -10,6 +10,7 @@ use tokio::{runtime::Runtime, sync::oneshot, time::Instant};
 use crate::{
     checker::Checker,
     durable::DurabilityTracker,
+    expiry::RevisionTimes,
     frontend::{ClientRequest, ClientResponse, Frontend},
     host::{ClusterEnv, Host, Stage},
     net::Net,
@@ -34,6 +35,7 @@ pub(crate) struct World {
     pub(crate) clients: Runtime,
     /// The number of entries that a purge leaves in the log.
     pub(crate) entries_kept: u64,
+    pub(crate) expiry_times: RevisionTimes,
     started_at: Instant,
     /// For each host, the log index at which the next incremental check starts.
     next_check_index: Vec<u64>,
@@ -75,6 +77,7 @@ impl World {
             trace,
             clients,
             entries_kept,
+            expiry_times: RevisionTimes::default(),
             started_at,
             next_check_index,
             leader_terms,
@@ -88,6 +91,11 @@ impl World {
         self.net.deliver(self.now_ms);
         for host in &mut self.hosts {
             host.step(STEP_MS);
+            if host.expiry_rng.is_some()
+                && let Some(frontend) = host.frontend()
+            {
+                self.expiry_times.observe(&frontend.state, self.now_ms);
+            }
         }
         let deadline = self.started_at + Duration::from_millis(self.now_ms);
         self.clients.block_on(async { tokio::time::sleep_until(deadline).await });

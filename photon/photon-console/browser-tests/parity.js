@@ -76,6 +76,13 @@ compare("database namespaces", async (user, twins) => {
   await twins.act("Create namespace", { Name: "carts", "Size (MiB)": 2 });
   await twins.act("Resize", { "Size (MiB)": 3 }, "carts");
   await user.audit("database");
+  await user.follow("carts");
+  await twins.act("Write record", { Key: "ada/größe", Value: "it's <b>-big" });
+  await twins.act("Write record", { Key: "base64:/wA=", Value: "holder", "Time to live (seconds)": 36_000 });
+  await user.sees(/base64:\/wA=\s*holder\s*\d+\s*(9|10) h/);
+  await user.audit("records");
+  await twins.act("Delete", {}, "ada/größe");
+  await user.go("Database");
   await twins.act("Delete", {}, "carts");
 });
 

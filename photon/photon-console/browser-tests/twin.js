@@ -139,6 +139,10 @@ class Cloud {
         Secondaries: secondaries.map(({ address, key }) => ({ address, key })),
       };
     }
+    if (kind === "ProjectNamespaces") {
+      const records = await this.list("flaredb", "KvCas/ScanWithTtl", { namespace: row.full_name });
+      return { Records: records.map(({ key, value, ttl_ms }) => ({ name: key, value, hours: Math.round(ttl_ms / 3_600_000) })) };
+    }
     if (kind !== "Buckets") return {};
     const queries = ["policy=", "publicAccessBlock=", "versioning=", "versions="];
     const [policy, block, versioning, versions] = await Promise.all(queries.map((query) => this.subresource(row, query)));

@@ -244,8 +244,10 @@ impl Admin {
         let mut node =
             processes.find(|process| process.binary == "flaredb").context("this node has no FlareDB")?;
         node.arguments.extend(options.iter().map(|option| (*option).to_owned()));
-        let mut process =
-            Process::start(&self.binaries.path("flaredb").to_string_lossy(), &node.arguments, &node.log)?;
+        let mut command = Command::new(self.binaries.path("flaredb"));
+        // Records keep the time that they had left, however long the restore takes.
+        command.args(&node.arguments).env("PHOTON_HOLD_EXPIRY", "1");
+        let mut process = Process::spawn(command, &node.log)?;
         let started = Instant::now();
         // A new cluster accepts snapshots in the newest format only after it has upgraded to that format.
         let identity_file = self.layout.data_dirs(&node.name).0.join("identity.json");

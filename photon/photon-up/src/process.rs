@@ -48,14 +48,21 @@ impl Process {
     /// # Errors
     /// If the log cannot be opened or the program cannot be started.
     pub fn start<A: AsRef<OsStr>>(program: &str, arguments: &[A], log: &Path) -> Result<Self> {
-        let out = File::options().create(true).append(true).open(log)?;
         let mut command = Command::new(program);
-        command.args(arguments).stdin(Stdio::null()).stdout(out.try_clone()?).stderr(out).process_group(0);
+        command.args(arguments);
+        Self::spawn(command, log)
+    }
+
+    /// Like [`Process::start`], for a prepared command.
+    pub(crate) fn spawn(mut command: Command, log: &Path) -> Result<Self> {
+        let program = command.get_program().to_string_lossy().into_owned();
+        let out = File::options().create(true).append(true).open(log)?;
+        command.stdin(Stdio::null()).stdout(out.try_clone()?).stderr(out).process_group(0);
         let child = configure_child_signals(&mut command)
             .spawn()
             .with_context(|| format!("{program} cannot be started"))?;
         let pidfd = pidfd_open(rustix::process::Pid::from_child(&child), PidfdFlags::empty()).ok();
-        Ok(Self { name: program.to_owned(), child, pidfd, log: log.to_owned() })
+        Ok(Self { name: program, child, pidfd, log: log.to_owned() })
     }
 
     /// Returns the process ID.

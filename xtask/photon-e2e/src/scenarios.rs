@@ -32,6 +32,7 @@ mod kvm_host;
 mod large_cloud;
 mod leaders;
 mod leases;
+mod mass_expiry;
 pub(crate) mod migration;
 pub(crate) mod mixed_versions;
 pub(crate) mod networks;

@@ -3,21 +3,26 @@
 //! A Strong write without `--if-version` reads the current version and then does a compare-and-swap. On a
 //! conflict it retries a few times, so it never overwrites a version that it has not read.
 
-use std::io::{IsTerminal as _, Read as _};
+use std::{
+    io::{IsTerminal as _, Read as _},
+    time::Duration,
+};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use clap::Args;
 use flaredb_proto::{limits, v1::NamespaceMode};
 use futures::{StreamExt as _, TryStreamExt as _};
 use photon_runtime::{
-    operator::Misuse,
-    output::{self, Row},
+    operator::{Misuse, parse_duration},
+    output,
 };
-use serde::Serialize;
 
-use super::{Environment, Failure, describe, format_bytes, parse_bytes};
-use crate::{RdbClient, Swap};
+use super::{
+    Environment, Failure, describe, format_bytes, parse_bytes,
+    rows::{RecordRow, print_all, print_one},
+};
+use crate::{Error, RawRecord, RdbClient, Record, RecordWithTtl, ScanRequest, Swap, calculate_successor};
 
 /// Compare-and-swap attempts for a write without `--if-version`.
 const CAS_ATTEMPTS_MAX: u32 = 5;
@@ -46,6 +51,9 @@ pub struct Put {
     /// Only if the record is at this version; 0: only if it does not exist.
     #[arg(long, value_name = "VERSION")]
     if_version: Option<u64>,
+    /// Delete the record after this time, such as 30s, 10m, 2h or 7d. Without it, the record is permanent.
+    #[arg(long, value_name = "DURATION", value_parser = parse_ttl)]
+    ttl: Option<Duration>,
 }
 
 /// Delete one record.
@@ -76,49 +84,43 @@ pub struct Scan {
     keys_only: bool,
 }
 
-/// A record as it is printed; `version` is a timestamp in Eventual namespaces.
-#[derive(Serialize)]
-struct RecordRow {
-    key: String,
-    version: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<String>,
-}
-
-impl Row for RecordRow {
-    const COLUMNS: &'static [&'static str] = &["KEY", "VERSION", "VALUE"];
-
-    fn cells(&self) -> Vec<String> {
-        vec![self.key.clone(), self.version.to_string(), self.value.clone().unwrap_or_default()]
-    }
-}
-
 impl Get {
     pub(super) async fn run(self, environment: Environment<'_>) -> anyhow::Result<()> {
         let key = parse_bytes_arg("key", &self.key)?;
         let client = environment.client.await?;
         let record = read(&client, &self.namespace, key).await?;
         let not_found = || Failure::NoRecord { namespace: self.namespace.clone(), key: self.key.clone() };
-        let (value, version) = record.ok_or_else(not_found)?;
+        let record = record.ok_or_else(not_found)?;
         if self.raw {
-            return Ok(output::bytes(&value)?);
+            return Ok(output::bytes(&record.value)?);
         }
-        Ok(environment.output.row(&RecordRow {
-            key: self.key,
-            version,
-            value: Some(format_bytes(&value)),
-        })?)
+        Ok(print_one(environment.output, &RecordRow { key: self.key, ..to_row(&record, true) })?)
     }
 }
 
-/// Reads a record's value and version (its timestamp in an Eventual namespace).
-async fn read(client: &RdbClient, namespace: &str, key: Bytes) -> anyhow::Result<Option<(Bytes, u64)>> {
-    Ok(match mode(client, namespace).await? {
-        NamespaceMode::Eventual => {
-            client.raw_get(namespace, key).await?.record.map(|record| (record.value, record.ts))
-        }
-        _ => client.get(namespace, key).await?.record.map(|record| (record.value, record.version)),
-    })
+/// Reads a record. In an Eventual namespace, its version is its timestamp.
+async fn read(client: &RdbClient, namespace: &str, key: Bytes) -> anyhow::Result<Option<RecordWithTtl>> {
+    if mode(client, namespace).await? == NamespaceMode::Eventual {
+        return Ok(client.raw_get(namespace, key).await?.record.map(from_raw));
+    }
+    match client.get_with_ttl(namespace, key.clone()).await {
+        // No record expires while a node is that old.
+        Err(Error::Protocol { .. }) => Ok(client.get(namespace, key).await?.record.map(RecordWithTtl::from)),
+        result => Ok(result?),
+    }
+}
+
+fn from_raw(record: RawRecord) -> RecordWithTtl {
+    Record { key: record.key, value: record.value, version: record.ts }.into()
+}
+
+fn to_row(record: &RecordWithTtl, has_value: bool) -> RecordRow {
+    RecordRow {
+        key: format_bytes(&record.key),
+        version: record.version,
+        value: has_value.then(|| format_bytes(&record.value)),
+        ttl_ms: (record.ttl_ms > 0).then_some(record.ttl_ms),
+    }
 }
 
 async fn mode(client: &RdbClient, namespace: &str) -> anyhow::Result<NamespaceMode> {
@@ -130,17 +132,35 @@ impl Put {
         let key = parse_bytes_arg("key", &self.key)?;
         let value = self.value()?;
         let client = environment.client.await?;
-        if mode(&client, &self.namespace).await? == NamespaceMode::Eventual {
+        let version = if mode(&client, &self.namespace).await? == NamespaceMode::Eventual {
             reject_if_version(self.if_version)?;
-            let response = client.raw_put(&self.namespace, key, value).await?;
-            return Ok(environment.output.row(&RecordRow {
-                key: self.key,
-                version: response.ts,
-                value: None,
-            })?);
+            ensure!(
+                self.ttl.is_none(),
+                Misuse("--ttl needs a Strong namespace; this one is eventual".to_owned())
+            );
+            client.raw_put(&self.namespace, key, value).await?.ts
+        } else {
+            self.put_strong(&client, key, value).await?
+        };
+        let ttl_ms = self.ttl.and_then(|ttl| u64::try_from(ttl.as_millis()).ok());
+        Ok(print_one(environment.output, &RecordRow { key: self.key, version, value: None, ttl_ms })?)
+    }
+
+    async fn swap(
+        &self,
+        client: &RdbClient,
+        key: Bytes,
+        value: Bytes,
+        expected: u64,
+    ) -> anyhow::Result<Swap> {
+        let Some(ttl) = self.ttl else {
+            return Ok(client.cas_put(&self.namespace, key, value, expected).await?);
+        };
+        match client.cas_put_with_ttl(&self.namespace, key, value, expected, ttl).await {
+            Err(error @ Error::Protocol { .. }) => Err(error)
+                .context("a time to live waits until all FlareDB nodes are upgraded; nothing was written"),
+            result => Ok(result?),
         }
-        let version = self.put_strong(&client, key, value).await?;
-        Ok(environment.output.row(&RecordRow { key: self.key, version, value: None })?)
     }
 
     async fn put_strong(&self, client: &RdbClient, key: Bytes, value: Bytes) -> anyhow::Result<u64> {
@@ -149,7 +169,7 @@ impl Put {
                 Some(version) => version,
                 None => current_version(client, &self.namespace, &key).await?,
             };
-            match client.cas_put(&self.namespace, key.clone(), value.clone(), expected).await? {
+            match self.swap(client, key.clone(), value.clone(), expected).await? {
                 Swap::Done(version) => return Ok(version),
                 Swap::Conflict { version: found, .. } if self.if_version.is_some() => {
                     return Err(Failure::Conflict { key: self.key.clone(), expected, found }.into());
@@ -227,24 +247,46 @@ impl Scan {
         if rows.len() == self.limit {
             output::remark(&format!("showing the first {} records; raise --limit to see more", self.limit));
         }
-        Ok(environment.output.rows(&rows)?)
+        Ok(print_all(environment.output, &rows)?)
     }
 
+    /// Reads all pages at the first page's revision.
     async fn scan_strong(&self, client: &RdbClient, prefix: Bytes) -> anyhow::Result<Vec<RecordRow>> {
-        let records = client.scan_prefix(&self.namespace, prefix).take(self.limit);
-        let rows = records.map_ok(|record| self.to_row(&record.key, record.version, &record.value));
-        Ok(rows.try_collect().await?)
+        let mut request = ScanRequest {
+            namespace: self.namespace.clone(),
+            end_key: calculate_successor(&prefix).into(),
+            start_key: prefix,
+            keys_only: self.keys_only,
+            ..ScanRequest::default()
+        };
+        let mut rows = Vec::new();
+        while rows.len() < self.limit {
+            request.limit = u32::try_from(self.limit - rows.len()).unwrap_or(u32::MAX);
+            let page = match client.scan_page_with_ttl(request.clone()).await {
+                // No record expires while a node is that old.
+                Err(Error::Protocol { .. }) => client.scan_page(request.clone()).await?.into(),
+                result => result?,
+            };
+            rows.extend(page.records.iter().map(|record| to_row(record, !self.keys_only)));
+            if page.next_key.is_empty() {
+                break;
+            }
+            request.start_key = page.next_key;
+            request.revision = page.revision;
+        }
+        Ok(rows)
     }
 
     async fn scan_eventual(&self, client: &RdbClient, prefix: Bytes) -> anyhow::Result<Vec<RecordRow>> {
         let records = client.raw_scan_prefix(&self.namespace, prefix).take(self.limit);
-        let rows = records.map_ok(|record| self.to_row(&record.key, record.ts, &record.value));
-        Ok(rows.try_collect().await?)
+        Ok(records.map_ok(|record| to_row(&from_raw(record), !self.keys_only)).try_collect().await?)
     }
+}
 
-    fn to_row(&self, key: &[u8], version: u64, value: &[u8]) -> RecordRow {
-        RecordRow { key: format_bytes(key), version, value: (!self.keys_only).then(|| format_bytes(value)) }
-    }
+fn parse_ttl(text: &str) -> Result<Duration, &'static str> {
+    let ttl = parse_duration(text)?;
+    let is_accepted = (1..=u128::from(limits::TTL_MS_MAX)).contains(&ttl.as_millis());
+    if is_accepted { Ok(ttl) } else { Err("expected 1s to ten years") }
 }
 
 /// Returns a record's current version, or 0 if it does not exist.

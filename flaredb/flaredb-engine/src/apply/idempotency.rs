@@ -21,11 +21,17 @@ pub(super) struct RequestId<'a> {
 
 impl<'a> RequestId<'a> {
     /// Returns `None` for a request without an id.
-    pub(super) fn new(format: u32, id: &'a Bytes, compares: &[Compare], writes: &[Write]) -> Option<Self> {
+    pub(super) fn new(
+        format: u32,
+        id: &'a Bytes,
+        compares: &[Compare],
+        writes: &[Write],
+        ttls_ms: &[u64],
+    ) -> Option<Self> {
         if id.is_empty() {
             return None;
         }
-        let digest = (format >= 3).then(|| digest(compares, writes));
+        let digest = (format >= 3).then(|| digest(compares, writes, ttls_ms));
         Some(Self { id, digest })
     }
 
@@ -55,7 +61,7 @@ impl<'a> RequestId<'a> {
     }
 }
 
-fn digest(compares: &[Compare], writes: &[Write]) -> [u8; DIGEST_BYTES] {
+fn digest(compares: &[Compare], writes: &[Write], ttls_ms: &[u64]) -> [u8; DIGEST_BYTES] {
     let mut hasher = Sha256::new();
     let mut field = |tag: u8, bytes: &[u8]| {
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
@@ -74,6 +80,9 @@ fn digest(compares: &[Compare], writes: &[Write]) -> [u8; DIGEST_BYTES] {
             field(b'p', value);
         }
     }
+    if ttls_ms.iter().any(|ttl_ms| *ttl_ms > 0) {
+        ttls_ms.iter().for_each(|ttl_ms| field(b't', &ttl_ms.to_be_bytes()));
+    }
     let hash = hasher.finalize();
     std::array::from_fn(|index| hash[index])
 }
@@ -88,7 +97,7 @@ mod tests {
         let put = Write { key: "k".into(), op: Some(Op::Put("v".into())) };
         let delete = Write { key: "d".into(), op: Some(Op::Delete(true)) };
 
-        let digest = u128::from_be_bytes(digest(&[compare], &[put, delete]));
+        let digest = u128::from_be_bytes(digest(&[compare], &[put, delete], &[]));
 
         assert_eq!(format!("{digest:032x}"), "99d71c751580051ab1fcc8ad007dca65");
     }

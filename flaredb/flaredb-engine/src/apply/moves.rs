@@ -112,7 +112,8 @@ fn import_revision(
     if transaction.namespace(info.id).is_none_or(|info| number <= info.revision) {
         return Ok(());
     }
-    let steps = strong::plan_writes(&mut transaction.batch, info, writes, &strong::ComparedRecords::new())?;
+    let steps =
+        strong::plan_writes(&mut transaction.batch, info, writes, &[], &strong::ComparedRecords::new())?;
     let open_revision = transaction.begin_at(info, number);
     strong::write_revision(transaction, open_revision, steps);
     transaction.batch.change(info.id, |info| info.revision = number);
@@ -145,6 +146,9 @@ pub(super) fn leave(transaction: &mut Transaction<'_>, request: LeaveRequest) ->
     }
     if migration_state(&info) == Some(State::Arriving) {
         return Err(rejection(Reason::Moved, info.name.clone()));
+    }
+    if info.expiring_records() > 0 {
+        return Err(rejection(Reason::NotEmpty, strong::MIGRATION_WITH_TTL));
     }
     let LeaveRequest { epoch, endpoints, .. } = request;
     Ok(update_migration(batch, &info, |_, migration| Move {

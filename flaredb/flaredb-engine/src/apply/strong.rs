@@ -14,13 +14,17 @@ use flaredb_proto::{
 };
 
 use super::{
-    CommandError, CommandResult, check_key_prefix, check_quota, idempotency::RequestId, rejection,
-    require_namespace,
+    CommandError, CommandResult, check_key_prefix, check_quota, expiry::Lifetimes, idempotency::RequestId,
+    rejection, require_namespace,
 };
 use crate::{
-    NamespaceId, NamespaceInfo, Revision, Span, batch::Batch, growth::Growth, recent::Current,
+    EngineError, NamespaceId, NamespaceInfo, Revision, Span, batch::Batch, growth::Growth, recent::Current,
     transaction::Transaction,
 };
+
+/// The other store would keep such a record for ever.
+pub(super) const MIGRATION_WITH_TTL: &str =
+    "a namespace that migrates from or to another store cannot have records with a time to live";
 
 /// The records that a command's compares have read, so that its writes need not read them again.
 pub(super) type ComparedRecords<'a> = BTreeMap<&'a [u8], Option<Current>>;
@@ -30,13 +34,15 @@ pub(super) struct PlannedWrite {
     key: Bytes,
     /// The new value; `None` deletes.
     value: Option<Bytes>,
+    /// 0 for a permanent record.
+    ttl_ms: u64,
     previous: Option<Current>,
 }
 
 pub(super) fn put(transaction: &mut Transaction<'_>, put: CasPut) -> CommandResult {
     let compare = Compare { key: put.key.clone(), version: put.expected_version, ..Compare::default() };
     let write = Write { key: put.key, op: Some(Op::Put(put.value)) };
-    compare_and_write(transaction, put.namespace_id, &[compare], vec![write], &put.idempotency_id)
+    compare_and_write(transaction, put.namespace_id, &[compare], vec![write], &[], &put.idempotency_id)
 }
 
 pub(super) fn delete(transaction: &mut Transaction<'_>, delete: CasDelete) -> CommandResult {
@@ -45,15 +51,17 @@ pub(super) fn delete(transaction: &mut Transaction<'_>, delete: CasDelete) -> Co
     }
     let compare = Compare { key: delete.key.clone(), version: delete.expected_version, ..Compare::default() };
     let write = Write { key: delete.key, op: Some(Op::Delete(true)) };
-    compare_and_write(transaction, delete.namespace_id, &[compare], vec![write], &delete.idempotency_id)
+    compare_and_write(transaction, delete.namespace_id, &[compare], vec![write], &[], &delete.idempotency_id)
 }
 
-pub(super) fn commit(transaction: &mut Transaction<'_>, commit: CasCommit) -> CommandResult {
+/// `ttls_ms` has the time to live of each write, or is empty.
+pub(super) fn commit(transaction: &mut Transaction<'_>, commit: CasCommit, ttls_ms: &[u64]) -> CommandResult {
     compare_and_write(
         transaction,
         commit.namespace_id,
         &commit.compares,
         commit.writes,
+        ttls_ms,
         &commit.idempotency_id,
     )
 }
@@ -63,12 +71,13 @@ fn compare_and_write(
     namespace_id: u32,
     compares: &[Compare],
     writes: Vec<Write>,
+    ttls_ms: &[u64],
     idempotency_id: &Bytes,
 ) -> CommandResult {
     let format = transaction.format;
     let batch = &mut transaction.batch;
     let info = require_namespace(batch, namespace_id, NamespaceMode::Strong)?;
-    let request_id = RequestId::new(format, idempotency_id, compares, &writes);
+    let request_id = RequestId::new(format, idempotency_id, compares, &writes, ttls_ms);
     // Check the id even if the records have moved, so that a retry learns that it was already applied here.
     if let Some(request_id) = &request_id
         && let Some(revision) = request_id.find(batch, info.id)?
@@ -78,8 +87,12 @@ fn compare_and_write(
     if info.blocking_move().is_some() {
         return Err(rejection(Reason::Moved, info.name.clone()));
     }
+    let has_ttl = ttls_ms.iter().any(|ttl_ms| *ttl_ms > 0);
+    if has_ttl && info.moving.is_some() {
+        return Err(rejection(Reason::Fenced, MIGRATION_WITH_TTL));
+    }
     let compared = check_compares(batch, format, &info, compares)?;
-    let steps = plan_writes(batch, &info, writes, &compared)?;
+    let steps = plan_writes(batch, &info, writes, ttls_ms, &compared)?;
     if steps.is_empty() {
         return Ok(Outcome::Done(info.revision));
     }
@@ -91,6 +104,9 @@ fn compare_and_write(
     }
     check_quota(growth, &info)?;
     let revision = transaction.begin(&info);
+    if has_ttl || info.expiring_records() > 0 {
+        replace_lifetimes(transaction, &info, &steps, revision.number())?;
+    }
     // Release the `Arc` so that the batch can update it without cloning.
     drop(info);
     let number = write_revision(transaction, revision, steps);
@@ -98,6 +114,26 @@ fn compare_and_write(
         request_id.store(&mut transaction.batch, NamespaceId(namespace_id), number);
     }
     Ok(Outcome::Done(number))
+}
+
+/// Gives each written record the time to live of its write, or none.
+fn replace_lifetimes(
+    transaction: &mut Transaction<'_>,
+    info: &NamespaceInfo,
+    steps: &[PlannedWrite],
+    version: u64,
+) -> Result<(), EngineError> {
+    let mut lifetimes = Lifetimes::open(transaction, info);
+    for step in steps {
+        if step.previous.is_some() {
+            lifetimes.remove(&step.key)?;
+        }
+        if step.value.is_some() && step.ttl_ms > 0 {
+            lifetimes.add(&step.key, version, step.ttl_ms);
+        }
+    }
+    lifetimes.close();
+    Ok(())
 }
 
 /// Applies `steps` as one revision and returns its number.
@@ -184,10 +220,11 @@ pub(super) fn plan_writes(
     batch: &mut Batch<'_>,
     info: &NamespaceInfo,
     writes: Vec<Write>,
+    ttls_ms: &[u64],
     compared: &ComparedRecords<'_>,
 ) -> Result<Vec<PlannedWrite>, CommandError> {
     let mut steps: Vec<PlannedWrite> = Vec::with_capacity(writes.len());
-    for write in writes {
+    for (position, write) in writes.into_iter().enumerate() {
         check_key_prefix(info, &write.key)?;
         let value = match write.op {
             Some(Op::Put(value)) => Some(value),
@@ -199,7 +236,8 @@ pub(super) fn plan_writes(
             None => batch.current(info.id, &write.key)?,
         };
         if value.is_some() || previous.is_some() {
-            steps.push(PlannedWrite { key: write.key, value, previous });
+            let ttl_ms = ttls_ms.get(position).copied().unwrap_or(0);
+            steps.push(PlannedWrite { key: write.key, value, ttl_ms, previous });
         }
     }
     let mut keys: Vec<&Bytes> = steps.iter().map(|step| &step.key).collect();

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use flaredb_proto::v1::{Forgetting, NamespaceMode};
 use rocksdb::{DBRawIterator, WriteBatch};
 
-use super::{Damage, KeyRange, Source, Tables, rows::Hole};
+use super::{Damage, KeyRange, Source, Tables, expiry, rows::Hole};
 use crate::{
     Engine, EngineError, NamespaceId, NamespaceInfo, RegionId,
     codec::take_u64,
@@ -44,6 +44,9 @@ pub(super) fn mend(
     for mut info in namespaces.into_values() {
         recount(engine, &mut info)?;
         drop_history(engine, &mut info)?;
+        if info.mode == NamespaceMode::Strong {
+            expiry::mend(engine, &mut info)?;
+        }
         let mut batch = WriteBatch::default();
         batch.put_cf(engine.family(META)?, region::namespace_key(source.region, info.id), info.encode());
         engine.write(batch)?;
@@ -81,7 +84,7 @@ fn last_row_before(
 }
 
 /// Calls `visit` for each row under `prefix`, and writes the changes that it adds to the batch.
-fn edit(
+pub(super) fn edit(
     engine: &Engine,
     family: &'static str,
     prefix: &[u8],

@@ -96,6 +96,11 @@ impl Renewal {
             return Ok(Some(row.value.into()));
         }
         let mut info = NamespaceInfo::decode(row.value)?;
+        if info.expiring_records() > 0 && self.format < format::EXPIRY {
+            return Err(EngineError::NewerSnapshot { saved: format::EXPIRY, own: self.format });
+        }
+        // The expiry clock resumes where it stood. A timer that has kept running must not advance it.
+        info.expiry.timer = 0;
         // A namespace that is migrating in keeps its source's revisions, and one that migrated out creates
         // none.
         let is_here = info.moving.as_ref().is_none_or(|migration| migration.state() == State::Here);

@@ -6,6 +6,7 @@
 mod cache_only;
 mod compaction;
 mod deleted_records;
+mod expiry;
 mod formats;
 mod full_disk;
 mod guarantees;

@@ -12,7 +12,7 @@ const EVENT_LIMITS: EventLimits = EventLimits { revisions_max: 1_000, bytes_max:
 const NOW_MS: u64 = 1_800_000_000_000;
 
 /// Backs up the store in small chunks.
-fn backup(store: &Store) -> Vec<Vec<u8>> {
+pub(crate) fn backup(store: &Store) -> Vec<Vec<u8>> {
     let snapshot = store.region.snapshot().unwrap();
     let mut cursor = Some(Vec::new());
     let mut chunks = Vec::new();
@@ -43,7 +43,7 @@ fn restore_command(
     })
 }
 
-fn restore(store: &mut Store, chunks: &[Vec<u8>], now_ms: u64) {
+pub(crate) fn restore(store: &mut Store, chunks: &[Vec<u8>], now_ms: u64) {
     let mut renewal = renewal(store, now_ms);
     for number in 0..chunks.len() {
         let outcome = store.apply(restore_command(&mut renewal, chunks, number, "it"));

@@ -65,11 +65,14 @@ impl Store {
 
     /// Applies a batch of commands in one write.
     pub(crate) fn apply_all(&mut self, commands: Vec<Command>) -> Vec<Outcome> {
-        let encoded: Vec<_> = commands.into_iter().map(encode).collect();
+        self.apply_encoded(&commands.into_iter().map(encode).collect::<Vec<_>>())
+    }
+
+    pub(crate) fn apply_encoded(&mut self, encoded: &[Bytes]) -> Vec<Outcome> {
         let first = self.index + 1;
         self.index += u64::try_from(encoded.len()).unwrap();
         let entries: Vec<_> =
-            (first..).zip(&encoded).map(|(index, command)| Entry { index, command: Some(command) }).collect();
+            (first..).zip(encoded).map(|(index, command)| Entry { index, command: Some(command) }).collect();
         let applied = Applied { index: self.index, host: Bytes::from_static(b"host") };
         let responses = self.region.apply(&entries, applied).unwrap();
         responses.into_iter().map(|response| response.outcome.unwrap()).collect()

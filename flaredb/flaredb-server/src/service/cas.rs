@@ -2,6 +2,7 @@
 
 mod get_pool;
 mod gets;
+mod ttl;
 
 use std::{pin::Pin, sync::Arc};
 
@@ -10,9 +11,10 @@ use flaredb_proto::{
     limits::SCAN_BYTES_MAX,
     v1::{
         CasCommit, CasDelete, CasDeleteRequest, CasDeleteResponse, CasPut, CasRequest, CasResponse,
-        CommitRequest, CommitResponse, Conflict, GetManyRequest, GetManyResponse, GetRequest, GetResponse,
-        NamespaceMode, Record, ScanRequest, ScanResponse, WatchRequest, flare_request::Command,
-        kv_cas_server::KvCas, kv_reads_server::KvReads,
+        CommitRequest, CommitResponse, CommitWithTtlRequest, Conflict, GetManyRequest, GetManyResponse,
+        GetRequest, GetResponse, GetWithTtlResponse, NamespaceMode, Record, ScanRequest, ScanResponse,
+        ScanWithTtlResponse, WatchRequest, flare_request::Command, kv_cas_server::KvCas,
+        kv_reads_server::KvReads,
     },
     validate,
 };
@@ -83,8 +85,7 @@ impl KvCas for Api {
         let request = request.into_inner();
         validate::scan(&request).map_err(RequestError::from)?;
         let turn = self.tenants.admit(caller.project(), Work::scan).await?;
-        let bytes_max = if caller.project().is_some() { MEMBER_PAGE_BYTES_MAX } else { SCAN_BYTES_MAX };
-        let page = scan(region, request, bytes_max).await?;
+        let page = scan(region, request, page_bytes_max(&caller)).await?;
         turn.charge(page.records.len() + page.folded.len(), || page.encoded_len());
         Ok(Response::new(page))
     }
@@ -144,6 +145,44 @@ impl KvCas for Api {
         validate::watch(&request).map_err(RequestError::from)?;
         let _turn = self.tenants.admit(caller.project(), Work::events).await?;
         Ok(Response::new(self.open_watch(region, &caller, request).await?))
+    }
+
+    async fn commit_with_ttl(
+        &self,
+        request: Request<CommitWithTtlRequest>,
+    ) -> Result<Response<CommitResponse>, Status> {
+        self.commit_expiring(request).await
+    }
+
+    async fn get_with_ttl(
+        &self,
+        mut request: Request<GetRequest>,
+    ) -> Result<Response<GetWithTtlResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        caller.resolve(&mut request.get_mut().namespace);
+        let region = self.authorize_caller(&caller, Action::Read, &request.get_ref().namespace)?;
+        let request = request.into_inner();
+        validate::get(&request).map_err(RequestError::from)?;
+        let turn = self.tenants.admit(caller.project(), || Work::get(1)).await?;
+        let response = ttl::get(region, request).await?;
+        turn.charge_response(&response);
+        Ok(Response::new(response))
+    }
+
+    async fn scan_with_ttl(
+        &self,
+        mut request: Request<ScanRequest>,
+    ) -> Result<Response<ScanWithTtlResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        caller.resolve(&mut request.get_mut().namespace);
+        let region = self.authorize_caller(&caller, Action::Read, &request.get_ref().namespace)?;
+        let request = request.into_inner();
+        validate::scan(&request).map_err(RequestError::from)?;
+        let turn = self.tenants.admit(caller.project(), Work::scan).await?;
+        let page = ttl::scan(region, request, page_bytes_max(&caller)).await?;
+        // Each record costs up to two more lookups.
+        turn.charge(3 * page.records.len() + page.folded.len(), || page.encoded_len());
+        Ok(Response::new(page))
     }
 }
 
@@ -314,6 +353,10 @@ pub(super) fn check_format_support(region: &Region, request: &CommitRequest) -> 
         return Err(RequestError::Unavailable(reason.to_owned()));
     }
     Ok(())
+}
+
+fn page_bytes_max(caller: &Caller) -> usize {
+    if caller.project().is_some() { MEMBER_PAGE_BYTES_MAX } else { SCAN_BYTES_MAX }
 }
 
 async fn scan(region: &Region, request: ScanRequest, bytes_max: usize) -> Result<ScanResponse, RequestError> {

@@ -46,6 +46,12 @@ impl Work {
         Self { units: work.units + prefix_compares(batch) * Self::scan().units, ..work }
     }
 
+    /// Each put also pays for the deletion at its expiry.
+    pub(crate) fn expiring_batch(batch: &CommitRequest) -> Self {
+        let work = Self::batch(batch);
+        Self { units: work.units + batch.writes.len(), ..work }
+    }
+
     pub(crate) fn get(keys: usize) -> Self {
         Self::read(keys.div_ceil(KEYS_PER_THREAD) * SLOTS_PER_THREAD, keys)
     }

@@ -63,6 +63,14 @@ async fn records_are_written_read_scanned_and_deleted() {
     let events: Vec<Value> = watch_output.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let kinds: Vec<&str> = events.iter().map(|event| event["kind"].as_str().unwrap()).collect();
     assert_eq!(kinds, ["create", "create", "delete"]);
+
+    assert_eq!(operator.json(&["put", "notes", "c", "v", "--ttl", "90m"]).await["ttl_ms"], 5_400_000);
+    assert!(operator.json(&["get", "notes", "c"]).await["ttl_ms"].as_u64() > Some(5_000_000));
+    let table = operator.text(&["scan", "notes"]).await;
+    assert!(table.starts_with("KEY  VERSION  TTL    VALUE\nb    2  ") && table.contains("  1h"), "{table}");
+    for ttl in ["0s", "30", "4000d"] {
+        assert_eq!(operator.run_failing(&["put", "notes", "c", "v", "--ttl", ttl]).await.0, 2);
+    }
     node.stop().await;
 }
 

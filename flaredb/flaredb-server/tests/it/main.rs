@@ -18,6 +18,7 @@ mod damaged_files;
 mod dashboard;
 mod default_namespace;
 mod errors;
+mod expiry;
 mod failed_sync;
 mod first_start;
 mod forwarding;

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use bytes::Bytes;
 use flaredb_client::{
-    CommitRequest, Error, RdbClient, Record, ScanRequest, Write, idempotency_id, write::Op,
+    CommitWithTtlRequest, Error, RdbClient, RecordWithTtl, ScanRequest, ScanWithTtlResponse, WriteWithTtl,
+    idempotency_id, write_with_ttl::Op,
 };
 use flaredb_proto::{split_project_namespace, v1::Namespace};
 use photon_projects::{Editor, NAMESPACE};
@@ -88,10 +88,45 @@ pub(super) async fn restore_one(source: &Source<'_>, cloud: &Cloud<'_>, selectio
         None => live.projects().create(&project_id, name, saved.bytes_max).await,
     };
     let target = target.with_context(|| format!("namespace {name} was not restored"))?.full_name;
+    if has_expiring_records(backup, &saved.name).await? {
+        let probe = CommitWithTtlRequest { namespace: target.clone(), ..CommitWithTtlRequest::default() };
+        let refusal =
+            || format!("namespace {name} was not restored: its records expire, which needs upgraded nodes");
+        live.commit_with_ttl(probe).await.with_context(refusal)?;
+    }
     let incomplete = || format!("namespace {name} is incomplete; restore it again");
     // Deleting first keeps the namespace within its size.
-    write_each(live, &target, live, &target, |_| Op::Delete(true)).await.with_context(incomplete)?;
-    write_each(backup, &saved.name, live, &target, Op::Put).await.with_context(incomplete)
+    write_each(live, &target, live, &target, to_delete).await.with_context(incomplete)?;
+    write_each(backup, &saved.name, live, &target, to_put).await.with_context(incomplete)
+}
+
+fn to_delete(record: RecordWithTtl) -> WriteWithTtl {
+    WriteWithTtl { key: record.key, op: Some(Op::Delete(true)), ttl_ms: 0 }
+}
+
+/// No time passes in the backup's database, so the record gets the time that it had left.
+fn to_put(record: RecordWithTtl) -> WriteWithTtl {
+    WriteWithTtl { key: record.key, op: Some(Op::Put(record.value)), ttl_ms: record.ttl_ms }
+}
+
+async fn has_expiring_records(backup: &RdbClient, name: &str) -> Result<bool> {
+    let mut scan = ScanRequest { namespace: name.to_owned(), keys_only: true, ..ScanRequest::default() };
+    loop {
+        let page = backup.scan_page_with_ttl(scan.clone()).await?;
+        let is_found = page.records.iter().any(|record| record.ttl_ms > 0);
+        if is_found || page.next_key.is_empty() {
+            return Ok(is_found);
+        }
+        scan.start_key = page.next_key;
+    }
+}
+
+/// Also reads from a node that does not support expiry.
+async fn read_page(source: &RdbClient, scan: &ScanRequest) -> Result<ScanWithTtlResponse, Error> {
+    match source.scan_page_with_ttl(scan.clone()).await {
+        Err(Error::Protocol { .. }) => Ok(source.scan_page(scan.clone()).await?.into()),
+        result => result,
+    }
 }
 
 /// Returns the selected namespace of the backup, with the ID of its project.
@@ -116,21 +151,22 @@ async fn write_each(
     source_name: &str,
     target: &RdbClient,
     target_name: &str,
-    operation: fn(Bytes) -> Op,
+    to_write: fn(RecordWithTtl) -> WriteWithTtl,
 ) -> Result<()> {
     let mut scan =
         ScanRequest { namespace: source_name.to_owned(), limit: COMMIT_WRITES_MAX, ..ScanRequest::default() };
     loop {
-        let page = source.scan_page(scan.clone()).await?;
-        let to_write = |record: Record| Write { key: record.key, op: Some(operation(record.value)) };
-        let commit = CommitRequest {
+        let page = read_page(source, &scan).await?;
+        let commit = CommitWithTtlRequest {
             namespace: target_name.to_owned(),
             compares: Vec::new(),
             writes: page.records.into_iter().map(to_write).collect(),
             idempotency_id: idempotency_id(),
         };
-        if !commit.writes.is_empty() {
-            target.commit(commit).await?;
+        if commit.writes.iter().any(|write| write.ttl_ms > 0) {
+            target.commit_with_ttl(commit).await?;
+        } else if !commit.writes.is_empty() {
+            target.commit(commit.split().0).await?;
         }
         if page.next_key.is_empty() {
             return Ok(());

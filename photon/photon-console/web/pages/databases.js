@@ -5,8 +5,11 @@ import { photon, unit } from "../lib/command.js";
 import { bytes, MIB } from "../lib/format.js";
 import { deletion } from "../ui/dialog.js";
 import { NAME } from "../ui/fields.js";
+import { live } from "../ui/live.js";
 import { liveTable } from "../ui/table.js";
-import { amount, meter, size } from "../ui/widgets.js";
+import { amount, heading, link, meter, size } from "../ui/widgets.js";
+import { html } from "../vendor/preact.js";
+import { RecordBrowser } from "./databases/records.js";
 
 /** @type {Field} */
 const SIZE = {
@@ -52,7 +55,7 @@ const Namespaces = () =>
     key: (row) => row.full_name,
     actions: [createNamespace],
     columns: {
-      Name: (row) => row.name,
+      Name: ({ name }) => link(name, "databases/namespace", { id: name }),
       Records: (row) => amount(row.keys),
       Usage: (row) => meter(`Usage of ${row.name}`, row.bytes, row.bytes_max, bytes),
       History: (row) => size(row.history_bytes),
@@ -60,5 +63,17 @@ const Namespaces = () =>
     rowActions: (row) => [resizeNamespace(row), deleteNamespace(row)],
   });
 
+/** @type {Page} */
+const Namespace = ({ id }) =>
+  live(
+    () => db.call("ProjectNamespaces/GetProjectNamespace", { name: id }),
+    (namespace) => [heading(namespace.name, [resizeNamespace(namespace)]), html`<${RecordBrowser} namespace=${namespace} />`],
+  );
+
 /** @type {Section} */
-export const databases = { title: "Database", icon: "table", tabs: { namespaces: ["Namespaces", Namespaces] } };
+export const databases = {
+  title: "Database",
+  icon: "table",
+  tabs: { namespaces: ["Namespaces", Namespaces] },
+  details: { namespace: Namespace },
+};

@@ -4,10 +4,11 @@ use std::{path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use flaredb_client::{CommitRequest, RdbClient, idempotency_id};
+use flaredb_client::{CommitRequest, CommitWithTtlRequest, RdbClient, WriteWithTtl, idempotency_id};
 use flaredb_proto::v1::CasRequest;
 use futures::future::try_join_all;
 use tokio::{process::Command, task::JoinSet};
+use tonic::Code;
 
 use super::{Run, mixed_versions::fifth_release_flaredb};
 use crate::{
@@ -44,6 +45,7 @@ pub(super) async fn flaredb_of_0_4_and_of_today_share_a_cluster_under_load(run: 
     let changes =
         [(0, &today), (0, &release), (0, &today), (1, &today), (1, &release), (1, &today), (2, &today)];
     for (node, build) in changes {
+        check_expiry_is_refused(&cloud).await?;
         let restart = async {
             cloud.stop_node(node)?;
             cloud.start_node_from(node, build)?;
@@ -62,6 +64,22 @@ pub(super) async fn flaredb_of_0_4_and_of_today_share_a_cluster_under_load(run: 
             verify(&cloud, step).await?;
         }
     }
+    client.cas_put_with_ttl(NAMESPACE, "lock", "holder", 0, Duration::from_secs(1)).await?;
+    let is_gone = async || client.get(NAMESPACE, "lock").await.ok()?.record.is_none().then_some(());
+    wait_for("the expiry in the upgraded cluster", TIMEOUT, is_gone).await?;
+    verify(&cloud, step).await
+}
+
+/// While a voter runs the release, no node stores a record with a time to live.
+async fn check_expiry_is_refused(cloud: &Cloud) -> Result<()> {
+    for node in 0..NODES {
+        let writes = vec![WriteWithTtl::expiring("lock".into(), "holder".into(), TIMEOUT)];
+        let request = CommitWithTtlRequest { namespace: NAMESPACE.to_owned(), writes, ..Default::default() };
+        let result = cloud.kv_cas_at(node, cloud.operator()?.token)?.commit_with_ttl(request).await;
+        let code = result.map_or_else(|status| status.code(), |_| Code::Ok);
+        ensure!(matches!(code, Code::Unavailable | Code::Unimplemented), "node {node} answered {code:?}");
+    }
+    ensure!(cloud.rdb().await?.get(NAMESPACE, "lock").await?.record.is_none(), "the lock was stored");
     Ok(())
 }
 

@@ -18,8 +18,9 @@ use crate::{
     credentials::{call_with, every_rpc},
 };
 
-const READS: [&str; 6] = ["DescribeNamespace", "Get", "GetEach", "GetMany", "Scan", "Watch"];
-const WRITES: [&str; 4] = ["Commit", "CommitEach", "CompareAndDelete", "CompareAndSwap"];
+const READS: [&str; 8] =
+    ["DescribeNamespace", "Get", "GetEach", "GetMany", "GetWithTtl", "Scan", "ScanWithTtl", "Watch"];
+const WRITES: [&str; 5] = ["Commit", "CommitEach", "CommitWithTtl", "CompareAndDelete", "CompareAndSwap"];
 
 /// Calls an RPC with a request that names the namespace, if it can.
 async fn call_on(caller: &Caller, rpc: &RpcPath, name: &str) -> Code {
@@ -32,12 +33,12 @@ async fn call_on(caller: &Caller, rpc: &RpcPath, name: &str) -> Code {
     }
     let status = match rpc.method.as_str() {
         "CommitEach" => return commit_in_stream(caller, name).await,
-        "Commit" => call_with(caller, rpc, put(name, "k", 1)).await,
+        "Commit" | "CommitWithTtl" => call_with(caller, rpc, put(name, "k", 1)).await,
         "CompareAndSwap" => send!(CasRequest { key }),
         "CompareAndDelete" => send!(CasDeleteRequest { key, expected_version: u64::MAX }),
-        "Get" => call_with(caller, rpc, GetRequest { namespace, key }).await,
+        "Get" | "GetWithTtl" => call_with(caller, rpc, GetRequest { namespace, key }).await,
         "GetMany" | "GetEach" => call_with(caller, rpc, GetManyRequest { namespace, keys: vec![key] }).await,
-        "Scan" => send!(ScanRequest {}),
+        "Scan" | "ScanWithTtl" => send!(ScanRequest {}),
         "Watch" => send!(WatchRequest { from_revision: 1 }),
         "RawPut" => send!(RawPutRequest { key }),
         "RawGet" => send!(RawGetRequest { key }),

@@ -18,6 +18,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   405 faults::flaredb_survives_every_fault "root ip nft strace curl qemu-system-x86_64 qemu-img" timed exclusive,
     Full Flaredb  2310 faults::twenty_million_records_survive_slow_reads_and_a_replacement "root ip nft curl" exclusive,
     Full Flaredb    28 leaders::no_write_is_lost_when_the_leader_is_killed_twenty_times_under_64_writers "" timed exclusive,
+    Full Flaredb    50 mass_expiry::million_records_expire_at_once_without_an_election "" timed exclusive,
     Full Flaredb    21 mixed_versions::mixed_cluster_elects_transfers_changes_members_and_sends_snapshots "root ip curl git jq" exclusive,
     Full Flaredb    21 rolling_upgrade::flaredb_of_0_4_and_of_today_share_a_cluster_under_load "git" exclusive,
     Full Flaredb    97 overload::tenfold_overload_is_shed_without_losing_throughput "" timed exclusive,
