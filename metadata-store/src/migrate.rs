@@ -21,6 +21,7 @@
 //! - No write is accepted by both clusters, and no acknowledged write is lost. The transaction that writes
 //!   the gate is ordered with all of the service's writes, and the namespace opens only after every earlier
 //!   write is copied.
+//! - A rollback removes the gate only after it has compared every record, and corrected ChainFire's copy.
 //! - The migrator holds a lock in ChainFire, which fences every step on both clusters.
 //! - Once FlareDB has served the records, only a migrator that has seen them all copied back may discard
 //!   them.
@@ -29,6 +30,7 @@
 //! retrying a commit that it sent to FlareDB. Idempotency ids are discarded with the records, so the commit
 //! would conflict with itself.
 
+mod copy_state;
 mod digest;
 mod error;
 mod forward;
@@ -61,7 +63,7 @@ pub use self::{
     phase::Phase,
     plan::{Keys, Plan},
     steps::{Moment, Step},
-    verify::{Difference, Verified},
+    verify::{Comparison, Difference, Verified},
 };
 use self::{
     lock::Lock,
@@ -242,6 +244,11 @@ impl Migration {
                 _ => return Err(lock_error),
             }
         }
+    }
+
+    /// Returns how many records this instance has corrected in ChainFire, because its copy was damaged.
+    pub fn mended_records(&self) -> u64 {
+        self.monitor.mended()
     }
 
     /// Makes the migration final: stops reverse replication and deletes the records in ChainFire. The gate

@@ -58,6 +58,8 @@ struct Progress {
     is_unthrottled: bool,
     /// Records copied since the last report.
     copied: u64,
+    /// Damaged copies that were corrected in ChainFire.
+    mended: u64,
     reported_at: Option<Instant>,
     /// The latest revision of the cluster that is being replicated.
     newest: u64,
@@ -70,6 +72,14 @@ struct Progress {
 impl Monitor {
     pub(super) fn record_copied(&self, records: usize) {
         self.progress.lock().copied += records as u64;
+    }
+
+    pub(super) fn record_mended(&self, records: u64) {
+        self.progress.lock().mended += records;
+    }
+
+    pub(super) fn mended(&self) -> u64 {
+        self.progress.lock().mended
     }
 
     /// Sleeps in proportion to `work_time`, to limit the load on the clusters.

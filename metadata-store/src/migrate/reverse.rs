@@ -1,6 +1,6 @@
 //! Reverse replication from FlareDB to ChainFire, for as long as a rollback is possible.
 
-use std::{collections::BTreeMap, pin::pin, time::Duration};
+use std::{collections::BTreeMap, mem::take, pin::pin, time::Duration};
 
 use bytes::Bytes;
 use chainfire_proto::etcdserverpb::RequestOp;
@@ -10,11 +10,11 @@ use tokio::time::interval;
 
 use super::{
     MigrateError, Migration, Phase, Step,
-    digest::Leaf,
+    copy_state::CopyState,
+    forward::unsigned,
     lock::Lock,
     source::{GateInfo, delete, put},
     throttle::Priority,
-    verify::join_by_key,
 };
 
 /// Maximum number of revisions per batch.
@@ -49,9 +49,11 @@ impl Migration {
         let mut position = RollbackPosition { replicated: replicated.max(opened_at), recorded_at };
         let changes = match self.target.changes(position.replicated + 1).await {
             Err(error) if error.is_too_old() => {
-                let Some(caught_up) = self.resync(lock, gate_info, position).await? else { return Ok(None) };
-                position = caught_up;
-                self.target.changes(position.replicated + 1).await?
+                tracing::warn!(
+                    from = position.replicated,
+                    "the changes to replicate back are unknown; comparing all records"
+                );
+                return self.resync(lock, gate_info, position).await.map(|_| None);
             }
             changes => changes?,
         };
@@ -83,12 +85,29 @@ impl Migration {
             match watch_error {
                 None => {}
                 Some(Error::Moved { .. }) => {
-                    self.run_step(Step::Reopen, self.source.reopen(lock)).await?;
-                    return Ok(Some(Phase::Untouched));
+                    return self.finish_rollback(lock, gate_info, position).await;
                 }
+                Some(Error::TooOld { .. }) => return Ok(None),
                 Some(error) => return Err(error.into()),
             }
         }
+    }
+
+    /// Mends ChainFire's copy, which other clients may have changed, and reopens it. Nothing records that the
+    /// copy was mended, so a resumed rollback compares all records again.
+    async fn finish_rollback(
+        &self,
+        lock: &Lock,
+        gate_info: &GateInfo,
+        position: RollbackPosition,
+    ) -> Result<Option<Phase>, MigrateError> {
+        // Every change was replicated, so no difference is lag.
+        let position = RollbackPosition { replicated: u64::MAX, ..position };
+        if self.run_step(Step::Compare, self.resync(lock, gate_info, position)).await?.is_none() {
+            return Ok(None);
+        }
+        self.run_step(Step::Reopen, self.source.reopen(lock)).await?;
+        Ok(Some(Phase::Untouched))
     }
 
     async fn replicate_revisions(
@@ -98,12 +117,14 @@ impl Migration {
         mut position: RollbackPosition,
         revisions: Vec<WatchResponse>,
     ) -> Result<Option<RollbackPosition>, MigrateError> {
+        let previous = position.replicated;
         let mut changes = Changes::new();
         for WatchResponse { revision, events, .. } in revisions {
             changes.extend(events.into_iter().map(|event| (event.key, event.value)));
             position.replicated = revision.max(position.replicated);
         }
-        if changes.is_empty() {
+        // Revisions without changes are recorded too, or their compaction would hide extra records as lag.
+        if changes.is_empty() && position.replicated == previous {
             return Ok(Some(position));
         }
         self.write_changes(lock, gate_info, position, changes).await
@@ -153,45 +174,55 @@ impl Migration {
         position: RollbackPosition,
     ) -> Result<Option<RollbackPosition>, MigrateError> {
         let Some(namespace) = self.target.describe().await? else { return Ok(None) };
-        tracing::warn!(
-            from = position.replicated,
-            "the changes to replicate back are unknown; comparing all records"
-        );
-        let mut pairs = join_by_key(
-            self.source.records(0, Priority::High),
-            self.target.records(namespace.revision, Priority::High),
-        );
+        let is_caught_up = position.replicated >= namespace.revision;
         let mut changes = Changes::new();
-        while let Some((old, new)) = pairs.try_next().await? {
-            if is_replicated(old.as_ref(), new.as_ref(), position.replicated) {
-                continue;
-            }
-            let key = old.as_ref().or(new.as_ref()).map(|leaf| leaf.key.clone()).unwrap_or_default();
-            changes.insert(key, new.map(|leaf| leaf.value));
-            if changes.len() == OPS_MAX {
-                for part in transactions(std::mem::take(&mut changes)) {
-                    let write = self.source.write_back(lock, gate_info, position.recorded_at, part, None);
-                    if self.run_step(Step::BringBack, write).await?.is_none() {
+        let mut damaged = 0;
+        let mut next = Some(Bytes::new());
+        while let Some(start) = next {
+            let (mut pairs, next_start) = self.current_pairs(start, Priority::High).await?;
+            next = next_start;
+            while let Some((copy, record)) = pairs.try_next().await? {
+                let closed_at = unsigned(gate_info.revision);
+                let state = CopyState::of(copy.as_ref(), record.as_ref(), closed_at, position.replicated);
+                if state == CopyState::Current {
+                    continue;
+                }
+                let key = copy.as_ref().or(record.as_ref()).map(|leaf| leaf.key.clone()).unwrap_or_default();
+                if state == CopyState::Different || (state == CopyState::Extra && is_caught_up) {
+                    tracing::warn!(key = ?String::from_utf8_lossy(&key), ?state, "mending ChainFire's copy");
+                    damaged += 1;
+                }
+                changes.insert(key, record.map(|leaf| leaf.value));
+                if changes.len() == OPS_MAX {
+                    if !self.write_without_position(lock, gate_info, position, take(&mut changes)).await? {
                         return Ok(None);
                     }
+                    self.monitor.record_mended(take(&mut damaged));
                 }
             }
         }
-        self.write_changes(
-            lock,
-            gate_info,
-            RollbackPosition { replicated: namespace.revision, ..position },
-            changes,
-        )
-        .await
+        // The pages may have included later revisions. Replicating those again is harmless.
+        let position = RollbackPosition { replicated: namespace.revision, ..position };
+        let written = self.write_changes(lock, gate_info, position, changes).await?;
+        Ok(written.inspect(|_| self.monitor.record_mended(damaged)))
     }
-}
 
-/// Whether ChainFire's copy of a record is current. Rewriting the same value counts as a change, because it
-/// creates a new version.
-fn is_replicated(old: Option<&Leaf>, new: Option<&Leaf>, replicated: u64) -> bool {
-    let value = |leaf: Option<&Leaf>| leaf.map(|leaf| leaf.value.clone());
-    value(old) == value(new) && new.is_none_or(|new| new.version <= replicated)
+    /// Returns false if the gate or the position has changed.
+    async fn write_without_position(
+        &self,
+        lock: &Lock,
+        gate_info: &GateInfo,
+        position: RollbackPosition,
+        changes: Changes,
+    ) -> Result<bool, MigrateError> {
+        for part in transactions(changes) {
+            let write = self.source.write_back(lock, gate_info, position.recorded_at, part, None);
+            if self.run_step(Step::BringBack, write).await?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
 }
 
 /// Splits changes into transactions within the limits. Always returns at least one.
@@ -202,7 +233,7 @@ fn transactions(changes: Changes) -> Vec<Vec<RequestOp>> {
     for (key, value) in changes {
         let size = key.len() + value.as_ref().map_or(0, Bytes::len);
         if batch.len() == OPS_MAX || (!batch.is_empty() && bytes + size > BYTES_MAX) {
-            batches.push(std::mem::take(&mut batch));
+            batches.push(take(&mut batch));
             bytes = 0;
         }
         bytes += size;
@@ -231,15 +262,6 @@ fn split_at_error(batch: Vec<Result<WatchResponse, Error>>) -> (Vec<WatchRespons
 mod tests {
     use super::*;
 
-    fn leaf(version: u64, value: &'static str) -> Leaf {
-        Leaf {
-            key: Bytes::from_static(b"/x/a"),
-            version,
-            value: Bytes::from_static(value.as_bytes()),
-            leased: false,
-        }
-    }
-
     #[test]
     fn transactions_stay_within_etcd_limits() {
         let sizes = |changes: Changes| transactions(changes).iter().map(Vec::len).collect::<Vec<_>>();
@@ -249,15 +271,5 @@ mod tests {
         assert_eq!(sizes((0..250).map(|number| (key(number), None)).collect()), [100, 100, 50]);
         let large_between = [(key(0), None), (key(1), Some(large)), (key(2), None), (key(3), None)];
         assert_eq!(sizes(large_between.into()), [1, 1, 2]);
-    }
-
-    #[test]
-    fn newer_or_different_records_need_replication() {
-        let old = leaf(5, "a");
-        assert!(is_replicated(Some(&old), Some(&leaf(5, "a")), 100));
-        assert!(!is_replicated(Some(&old), Some(&leaf(101, "a")), 100), "rewritten with the same value");
-        assert!(!is_replicated(Some(&old), Some(&leaf(99, "b")), 100));
-        assert!(!is_replicated(None, Some(&leaf(5, "a")), 100), "deleted by `complete`");
-        assert!(!is_replicated(Some(&old), None, 100));
     }
 }

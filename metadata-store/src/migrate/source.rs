@@ -115,6 +115,21 @@ impl Source {
         })
     }
 
+    /// Reads the latest records from the key `start`, and returns them with the start of the next page.
+    pub(super) async fn current_page(
+        &self,
+        start: Bytes,
+        priority: Priority,
+    ) -> Result<(Vec<Leaf>, Option<Bytes>), MigrateError> {
+        let (first, end) = KeyRange::prefix(self.namespace.prefix.as_bytes().to_vec()).into_request();
+        let range = KeyRange::new(start.max(first), end);
+        let page =
+            self.client.page(PageRequest { range, limit: priority.page_records(), revision: 0 }).await?;
+        let gate = gate::key(&self.namespace);
+        let records = page.records.into_iter().filter(|record| record.key != gate);
+        Ok((records.map(leaf).collect(), page.next))
+    }
+
     /// Streams all records at `revision` (0 for the latest).
     pub(super) fn records(
         &self,

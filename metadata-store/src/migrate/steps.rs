@@ -20,7 +20,7 @@ pub enum Step {
     EndCopy,
     /// Import later changes.
     Follow,
-    /// Compare every record.
+    /// Compare every record. A rollback also corrects ChainFire's copy.
     Compare,
     /// Write the gate.
     Close,

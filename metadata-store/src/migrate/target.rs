@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use flaredb_client::{Error, RdbClient, ScanRequest, WatchResponse};
-use flaredb_proto::v1::{
-    self, BeginImportRequest, EndImportRequest, ImportRequest, ImportedRevision, LeaveRequest, Record,
+use flaredb_proto::{
+    limits::KEY_BYTES_MAX,
+    v1::{self, BeginImportRequest, EndImportRequest, ImportRequest, ImportedRevision, LeaveRequest, Record},
 };
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 
@@ -109,15 +110,32 @@ impl Target {
         revision: u64,
         priority: Priority,
     ) -> impl Stream<Item = Result<Leaf, MigrateError>> + use<> {
-        let client = self.client.clone();
         let limit = priority.page_records();
-        let first = ScanRequest { revision, limit, ..self.scan_request(Bytes::new(), Bytes::new()) };
+        self.scan(ScanRequest { revision, limit, ..self.scan_request(Bytes::new(), Bytes::new()) })
+    }
+
+    /// Streams the records from `start` to before `end`. Each page is read at the latest revision.
+    pub(super) fn current_records(
+        &self,
+        mut start: Bytes,
+        end: Option<Bytes>,
+        priority: Priority,
+    ) -> impl Stream<Item = Result<Leaf, MigrateError>> + use<> {
+        let mut end = end.unwrap_or_default();
+        // ChainFire's keys may be longer than FlareDB accepts. The shortened bounds select the same records.
+        start.truncate(KEY_BYTES_MAX + 1);
+        end.truncate(KEY_BYTES_MAX + 1);
+        self.scan(ScanRequest { limit: priority.page_records(), ..self.scan_request(start, end) })
+    }
+
+    fn scan(&self, first: ScanRequest) -> impl Stream<Item = Result<Leaf, MigrateError>> + use<> {
+        let client = self.client.clone();
         let pages = stream::try_unfold(Some(first), move |request| {
             let client = client.clone();
             async move {
                 let Some(request) = request else { return Ok::<_, MigrateError>(None) };
                 let page = client.scan_page(request.clone()).await?;
-                let next = ScanRequest { start_key: page.next_key, revision: page.revision, ..request };
+                let next = ScanRequest { start_key: page.next_key, ..request };
                 Ok(Some((page.records, (!next.start_key.is_empty()).then_some(next))))
             }
         });

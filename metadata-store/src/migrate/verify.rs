@@ -1,5 +1,7 @@
 //! Compares both clusters and lists their differences.
 
+mod current;
+
 use std::{cmp::Ordering, pin::Pin};
 
 use bytes::Bytes;
@@ -15,9 +17,10 @@ const LISTED_DIFFERENCES_MAX: usize = 100;
 const COMPARE_CONCURRENCY: usize = 32;
 
 /// The result of comparing both clusters.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Verified {
-    /// The revision at which both clusters were read.
+    /// The revision at which both clusters were read. After the cutover, the last FlareDB revision that was
+    /// replicated back.
     pub revision: u64,
     /// The digest of ChainFire's records.
     pub source: Digest,
@@ -27,6 +30,16 @@ pub struct Verified {
     pub differing: usize,
     /// The first differences, up to 100.
     pub differences: Vec<Difference>,
+}
+
+/// The result of comparing both clusters, with the records that could not be compared yet.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Comparison {
+    /// The result for all records that do not lag.
+    pub verified: Verified,
+    /// The number of records whose latest change in FlareDB has not been replicated back yet.
+    pub lagging: usize,
 }
 
 /// A record that differs between the clusters.
@@ -45,25 +58,40 @@ type Leaves = Pin<Box<dyn Stream<Item = Result<Leaf, MigrateError>> + Send>>;
 pub(super) type Pair = (Option<Leaf>, Option<Leaf>);
 
 impl Migration {
-    /// Compares all records and their versions at the last imported revision or, after the cutover, at the
-    /// gate's revision.
+    /// Like [`Migration::compare_clusters`], without the number of lagging records.
     ///
     /// # Errors
-    /// If the initial copy is unfinished, the records are no longer in both clusters, a cluster does not
-    /// respond, or the revision has been compacted.
+    /// The same as [`Migration::compare_clusters`].
     pub async fn verify(&self) -> Result<Verified, MigrateError> {
+        Ok(self.compare_clusters().await?.verified)
+    }
+
+    /// Compares all records: before the cutover at the last imported revision, and afterwards by their
+    /// current values.
+    ///
+    /// # Errors
+    /// If the initial copy is unfinished or outdated, the records are no longer in both clusters, or a cluster
+    /// does not respond.
+    pub async fn compare_clusters(&self) -> Result<Comparison, MigrateError> {
         let gate_info = self.source.gate().await?;
         let namespace = self.target.describe().await?;
         let phase = Phase::from_state(gate_info.as_ref(), namespace.as_ref())?;
         let namespace = namespace.unwrap_or_default();
         let progress = namespace.r#move.unwrap_or_default();
-        match phase {
-            Phase::Copying | Phase::Closed if progress.copied => {
-                self.compare(namespace.revision, Priority::Low).await
+        match (phase, gate_info) {
+            (Phase::Copying | Phase::Closed, _) if progress.copied => {
+                match self.compare(namespace.revision, Priority::Low).await {
+                    Err(error) if error.is_too_old() => {
+                        Err(MigrateError::NotNow { verb: "verified until its copy has caught up", phase })
+                    }
+                    result => Ok(Comparison { verified: result?, lagging: 0 }),
+                }
             }
-            Phase::Moved => self.compare(progress.left_at, Priority::Low).await,
+            (Phase::Moved | Phase::Returning, Some(gate_info)) => {
+                Box::pin(self.compare_current(gate_info.revision, progress.opened_at)).await
+            }
             // An incomplete copy always differs.
-            _ => Err(MigrateError::NotNow { verb: "verified at this point", phase }),
+            _ => Err(not_verifiable(phase)),
         }
     }
 
@@ -74,9 +102,7 @@ impl Migration {
             self.source.records(source_revision, priority),
             self.target.records(revision, priority),
         );
-        let source = Digest::default();
-        let target = Digest::default();
-        let mut comparison = Verified { revision, source, target, differing: 0, differences: Vec::new() };
+        let mut comparison = Verified { revision, ..Verified::default() };
         let mut page_start = Instant::now();
         let mut count = 0;
         while let Some((source, target)) = pairs.try_next().await? {
@@ -134,6 +160,10 @@ impl Verified {
             Some(first) => Err(MigrateError::Differs { count: self.differing, key: first.key.clone() }),
         }
     }
+}
+
+fn not_verifiable(phase: Phase) -> MigrateError {
+    MigrateError::NotNow { verb: "verified at this point", phase }
 }
 
 fn is_same(source: Option<&Leaf>, target: Option<&Leaf>) -> bool {

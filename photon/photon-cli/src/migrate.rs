@@ -6,6 +6,7 @@
 mod all;
 mod copy;
 mod progress;
+mod verify;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -15,7 +16,7 @@ use clap::{Args, Subcommand, builder::PossibleValuesParser};
 use flaredb_client::RdbClient;
 use metadata_store::{
     Namespace, SERVICES,
-    migrate::{Difference, Keys, MigrateError, Migration, Phase, Plan, Verified},
+    migrate::{Keys, MigrateError, Migration, Phase, Plan},
 };
 use photon_runtime::operator::{NonInteractive, confirm};
 use serde::Serialize;
@@ -163,56 +164,6 @@ impl Row for PlanRow {
     }
 }
 
-/// The result of comparing a service's records in both clusters.
-#[derive(Debug, Serialize)]
-struct VerifiedRow {
-    service: String,
-    /// The revision at which both clusters were compared.
-    revision: u64,
-    source_records: u64,
-    source_digest: String,
-    target_records: u64,
-    target_digest: String,
-    /// The number of records that differ.
-    differing: usize,
-    /// The first few differences.
-    differences: Vec<Difference>,
-}
-
-impl VerifiedRow {
-    fn new(service: String, comparison: &Verified) -> Self {
-        let Verified { revision, source, target, differing, differences } = comparison;
-        Self {
-            service,
-            revision: *revision,
-            source_records: source.records(),
-            source_digest: source.to_string(),
-            target_records: target.records(),
-            target_digest: target.to_string(),
-            differing: *differing,
-            differences: differences.clone(),
-        }
-    }
-}
-
-impl Row for VerifiedRow {
-    const COLUMNS: &'static [&'static str] =
-        &["SERVICE", "REVISION", "CHAINFIRE", "FLAREDB", "DIFFERENT", "DIGESTS"];
-
-    fn cells(&self) -> Vec<String> {
-        // A prefix is enough for a visual comparison.
-        let abbreviate = |digest: &str| digest.chars().take(16).collect::<String>();
-        vec![
-            self.service.clone(),
-            self.revision.to_string(),
-            self.source_records.to_string(),
-            self.target_records.to_string(),
-            self.differing.to_string(),
-            format!("{} {}", abbreviate(&self.source_digest), abbreviate(&self.target_digest)),
-        ]
-    }
-}
-
 /// Runs a `photon migrate` subcommand.
 pub(crate) async fn run(
     command: Command,
@@ -245,9 +196,8 @@ pub(crate) async fn run(
         }
         Online::Run(RunArgs { service, metrics }) => {
             let migration = clusters.migration(service.namespace()?)?;
-            report_final_phase(
-                progress::with_progress(&migration, metrics.as_deref(), migration.run()).await?,
-            )
+            let phase = progress::with_progress(&migration, metrics.as_deref(), migration.run()).await?;
+            report_final_phase(&migration, phase)
         }
         Online::Pause(service) => {
             clusters.migration(service.namespace()?)?.pause().await?;
@@ -265,17 +215,16 @@ pub(crate) async fn run(
                     remark(&format!("resumed by {holder}"));
                     Ok(())
                 }
-                result => report_final_phase(result?),
+                result => report_final_phase(&migration, result?),
             }
         }
         Online::Verify(service) => {
-            let comparison = clusters.migration(service.namespace()?)?.verify().await?;
-            output.row(&VerifiedRow::new(service.service, &comparison))?;
-            Ok(comparison.check()?)
+            verify::run(&clusters.migration(service.namespace()?)?, service.service, output).await
         }
         Online::Rollback(service) => {
             let migration = clusters.migration(service.namespace()?)?;
-            report_final_phase(progress::with_progress(&migration, None, migration.roll_back()).await?)
+            let phase = progress::with_progress(&migration, None, migration.roll_back()).await?;
+            report_final_phase(&migration, phase)
         }
         Online::Complete { service, yes } => {
             let warning = format!(
@@ -284,12 +233,16 @@ pub(crate) async fn run(
             );
             confirm(&warning, yes, NonInteractive::Done)?;
             let migration = clusters.migration(service.namespace()?)?;
-            report_final_phase(progress::with_progress(&migration, None, migration.complete()).await?)
+            let phase = progress::with_progress(&migration, None, migration.complete()).await?;
+            report_final_phase(&migration, phase)
         }
     }
 }
 
-fn report_final_phase(phase: Phase) -> Result<()> {
+fn report_final_phase(migration: &Migration, phase: Phase) -> Result<()> {
+    if let count @ 1.. = migration.mended_records() {
+        remark(&format!("records that were missing, changed or extra in ChainFire, and are mended: {count}"));
+    }
     remark(match phase {
         Phase::Untouched => "the records are in ChainFire, with everything that was written since",
         Phase::Copying => "the service uses ChainFire again, and the copy was discarded",

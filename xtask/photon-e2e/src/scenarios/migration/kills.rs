@@ -37,7 +37,7 @@ const MIGRATION_STEPS: [Step; 9] = [
     Step::CompareLast,
     Step::Open,
 ];
-const ROLLBACK_STEPS: [Step; 4] = [Step::Leave, Step::BringBack, Step::Reopen, Step::Unlock];
+const ROLLBACK_STEPS: [Step; 5] = [Step::Leave, Step::BringBack, Step::Compare, Step::Reopen, Step::Unlock];
 const COMPLETION_STEPS: [Step; 2] = [Step::EndWayBack, Step::Clear];
 
 /// The point at which a migrator is killed.
@@ -102,7 +102,7 @@ async fn migrate_with_crash(clusters: &Clusters, namespace: Namespace, point: Cr
     verify_copy(&migration).await
 }
 
-/// Checks that FlareDB was opened with the same records that ChainFire was closed with.
+/// Checks that both clusters have the same records, except for changes that are not replicated back yet.
 pub(super) async fn verify_copy(migration: &Migration) -> Result<()> {
     let comparison = migration.verify().await?;
     comparison.check()?;
@@ -159,7 +159,7 @@ pub(super) async fn run_until_crash(
 }
 
 /// Revokes a dead migrator's lock instead of waiting for its lease to expire.
-async fn unlock(clusters: &Clusters, namespace: Namespace) -> Result<()> {
+pub(super) async fn unlock(clusters: &Clusters, namespace: Namespace) -> Result<()> {
     let client = clusters.chainfire.client().await?;
     let key = format!("/metadata-moves/{}/lock", namespace.name).into();
     let lock = client.range(RangeRequest { key, ..RangeRequest::default() }).await?.kvs.pop();
