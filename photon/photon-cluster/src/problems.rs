@@ -8,6 +8,7 @@ pub mod ports;
 pub mod prober;
 pub mod processes;
 pub mod quorum;
+mod refused_store;
 pub mod resources;
 pub mod rules;
 
@@ -18,6 +19,7 @@ pub use self::{
     prober::Prober,
     processes::{NodeRow, ProcessRow, role_in_chainfire},
     quorum::Quorum,
+    refused_store::RefusedStore,
     rules::{notices, skipped},
 };
 
@@ -66,7 +68,7 @@ fn one_line(text: &str) -> String {
 
 /// Puts errors before warnings, and causes before their symptoms.
 pub fn sort(problems: &mut [Problem]) {
-    const CAUSES: [&str; 6] = ["disk", "clock", "certificate", "node", "quorum", "process"];
+    const CAUSES: [&str; 7] = ["disk", "clock", "certificate", "database", "node", "quorum", "process"];
     problems.sort_by_cached_key(|problem| {
         let rank = CAUSES.iter().position(|kind| *kind == problem.kind).unwrap_or(CAUSES.len());
         (!is_error(problem), rank, problem.id.clone())

@@ -12,12 +12,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use metadata_store::{ACCEPT_EMPTY_FILE, SERVICES};
-use photon_cluster::backends::StoreSettings;
+use photon_cluster::{backends::StoreSettings, problems::RefusedStore};
 use photon_runtime::output::remark;
 
 use crate::{
+    exits,
     files::{PUBLIC_MODE, write},
     layout::{Layout, Process},
 };
@@ -97,17 +98,35 @@ pub(crate) fn startable_processes(layout: &Layout) -> Result<Vec<Process>> {
 
 /// Fails if starting this program would replace its database by an empty one.
 pub(crate) fn ensure_present(layout: &Layout, binary: &str) -> Result<()> {
-    if !layout.has_run() || !layout.voters.is_empty() || layout.folder.join(ACCEPT_FILE).exists() {
+    let may_be_empty =
+        !layout.has_run() || !layout.voters.is_empty() || layout.folder.join(ACCEPT_FILE).exists();
+    let Some(dir) = lost_dir(layout, binary).filter(|_| !may_be_empty) else {
+        // A file that remains is ignored while the store answers.
+        fs::remove_file(RefusedStore::file(&layout.folder, binary)).ok();
         return Ok(());
-    }
-    let Some(dir) = lost_dir(layout, binary) else { return Ok(()) };
+    };
     let store = if binary == "flaredb" { "FlareDB" } else { "ChainFire" };
-    bail!(
-        "{store}'s directory {} is missing or empty, although this cloud has run before. Mount its disk or \
-         put it back, or restore a backup with `photon restore --rebuild`. To give up its records and start \
-         with an empty database: photon up --accept-database",
-        dir.display()
-    )
+    let refusal = RefusedStore::new(
+        format!(
+            "{store}'s directory {} is missing or empty, although this cloud has run before",
+            dir.display()
+        ),
+        "Mount its disk or put it back, or restore a backup with `photon restore --rebuild`. To give up its \
+         records and start with an empty database: photon up --accept-database",
+    );
+    record_refusal(layout, binary, &refusal);
+    Err(refusal.into())
+}
+
+/// Leaves the cause for `photon doctor`, until the store's next start.
+pub(crate) fn record_refusal(layout: &Layout, binary: &str, refusal: &RefusedStore) {
+    let record = || {
+        fs::create_dir_all(exits::history_dir(&layout.folder))?;
+        write(&RefusedStore::file(&layout.folder, binary), &serde_json::to_string(refusal)?, PUBLIC_MODE)
+    };
+    if let Err(error) = record() {
+        remark(&format!("photon doctor will not know why {binary} is stopped: {error:#}"));
+    }
 }
 
 /// Returns a data directory of this store, if none of its local replicas has data.

@@ -217,7 +217,12 @@ fn start(
             supervisor.ensure_all_running().map(|()| Vec::new())
         }
     };
-    if !wait.until_ready(initial, signals, || check_crashes(supervisor))? {
+    let readiness = wait.until_ready(initial, signals, || check_crashes(supervisor));
+    // Only a refused FlareDB fails the wait.
+    if let Some(refusal) = readiness.as_ref().err().and_then(anyhow::Error::downcast_ref) {
+        databases::record_refusal(&deployment.layout, "flaredb", refusal);
+    }
+    if !readiness? {
         return Ok(false);
     }
     if is_restart {

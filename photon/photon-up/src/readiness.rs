@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use photon_cluster::problems::RefusedStore;
 use photon_runtime::health::Warning;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -39,11 +40,11 @@ pub(crate) fn reason(port: u16) -> String {
 }
 
 /// Returns the process's explanation, if it refuses its database.
-pub(crate) fn database_refusal(port: u16) -> Option<String> {
+pub(crate) fn database_refusal(port: u16) -> Option<RefusedStore> {
     let response = get_readyz(port).ok()?;
     let report: serde_json::Value = serde_json::from_str(response.split("\r\n\r\n").nth(1)?).ok()?;
     let warning = Warning::parse(report["conditions"]["database"]["reason"].as_str()?)?;
-    Some(format!("{}. {}", warning.problem, warning.fix))
+    Some(RefusedStore::new(warning.problem, warning.fix))
 }
 
 fn unmet_conditions(report: &str) -> Option<String> {

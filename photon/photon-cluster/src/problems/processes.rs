@@ -20,7 +20,10 @@ use serde::Serialize;
 
 use self::probe::{Kind, ProbeResult};
 pub use self::{nodes::NodeRow, probe::role_in_chainfire};
-use super::prober::{Prober, url};
+use super::{
+    prober::{Prober, url},
+    refused_store::{self, RefusedStore},
+};
 use crate::API_PORT;
 
 /// The status of one process, as `photon status` prints it.
@@ -58,6 +61,9 @@ pub struct ProcessRow {
     /// The notes of the met conditions, keyed by their names.
     #[serde(skip)]
     pub(super) notes: BTreeMap<String, String>,
+    /// FlareDB and ChainFire: why `photon up` left it stopped. Only known on its own node.
+    #[serde(skip)]
+    pub(super) refusal: Option<RefusedStore>,
 }
 
 /// A problem that a process reports, and that does not affect its readiness.
@@ -211,6 +217,7 @@ pub async fn probe_cloud(prober: &Prober, with_standalone_join: bool) -> Vec<Pro
         let node = prober.roster.iter().find(|node| Some(node.address) == address);
         row.node = node.map(|node| node.name.clone());
     }
+    refused_store::explain(&mut rows, &prober.context.ca);
     rows
 }
 

@@ -78,6 +78,9 @@ pub(super) fn check(rows: &[ProcessRow], roster: &[RosterNode]) -> Vec<Problem> 
     let is_degraded = quorum.ready < quorum.voters;
     let mut fixes = Vec::new();
     let advice = match quorum.failure_tolerance() {
+        None if quorum.voters == 1 => {
+            "start the only voter's node; if it runs, see its stores in: photon status"
+        }
         None => "start the other voters; if they are lost for good: photon node recover",
         Some(_) if is_degraded => {
             fixes.extend([FixKind::AddVoter.fix(), FixKind::RemoveNode.fix()]);

@@ -144,6 +144,8 @@ pub fn skipped(checks: &str, subject: &str, reason: &str) -> Problem {
 fn check_quorum(evidence: &Evidence<'_>, has_quorum: bool, findings: &mut Findings) {
     let unready = || evidence.processes.iter().filter(|row| row.is_store() && !row.is_ready());
     let is_only_space = unready().next().is_some() && unready().all(ProcessRow::is_short_of_space);
+    // Neither other voters nor a recovery can help a store that has lost its only copy.
+    let is_refused = unready().any(|row| row.refusal.is_some());
     // A store does not start on a full disk, and then cannot report the cause itself.
     let has_full_disk = unready().any(|row| row.is_short_of_space() || nodes::is_full(evidence, row));
     if unready().next().is_some() {
@@ -163,7 +165,7 @@ fn check_quorum(evidence: &Evidence<'_>, has_quorum: bool, findings: &mut Findin
             problem.fix = "free space on the full disk first, and start any voter that is down".to_owned();
             problem.fixes.clear();
         }
-        if is_only_space {
+        if is_only_space || is_refused {
             findings.symptoms.insert(problem.id);
         } else {
             findings.add(PROBES, [problem]);
@@ -179,7 +181,13 @@ fn check_processes(rows: &[ProcessRow], has_quorum: bool, findings: &mut Finding
             true => process_problem(row, true, "disk", &row.why, nodes::DISK_FIX),
             false => process_problem(row, true, "process", &row.why, &logs_fix(row)),
         };
-        if let Some(node) = row.node.as_ref().filter(|node| !live_nodes.contains(node)) {
+        if let Some(refusal) = &row.refusal {
+            let fix = format!("{}. Each takes effect at the node's next start", refusal.fix);
+            findings.add(PROBES, [error("database", row.service(), &row.why, &fix)]);
+            findings.symptoms.insert(problem.id);
+        } else if has_failed_to_start(row, rows) {
+            findings.symptoms.insert(problem.id);
+        } else if let Some(node) = row.node.as_ref().filter(|node| !live_nodes.contains(node)) {
             let message = format!("none of its processes answers: {}", row.why);
             let is_voter = rows.iter().any(|other| other.is_store() && other.node == row.node);
             findings.add(PROBES, [absent_node(node, is_voter, message)]);
@@ -190,6 +198,12 @@ fn check_processes(rows: &[ProcessRow], has_quorum: bool, findings: &mut Finding
             findings.add(&row.id(), [problem]);
         }
     }
+}
+
+/// Whether a refused store has kept the whole node of this process from starting.
+fn has_failed_to_start(row: &ProcessRow, rows: &[ProcessRow]) -> bool {
+    let on_node = || rows.iter().filter(|other| other.node == row.node);
+    on_node().any(|other| other.refusal.is_some()) && !on_node().any(ProcessRow::has_answered)
 }
 
 /// Removing a voter without a standby would leave the cloud with fewer voters.

@@ -31,8 +31,13 @@ fn lost_flaredb_is_refused_until_accepted() {
         "{error}"
     );
 
+    let file = RefusedStore::file(dir.path(), "flaredb");
+    let recorded: RefusedStore = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+    assert_eq!(recorded.to_string(), error);
+
     let acceptance = Acceptance::new(&layout, true).unwrap();
     startable_processes(&layout).unwrap();
+    assert!(!file.exists());
     drop(acceptance);
     startable_processes(&layout).unwrap_err();
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chainfire_proto::etcdserverpb;
 use flaredb_proto::v1::{RegionStatus, StatusRequest, cluster_client::ClusterClient};
 use photon_runtime::health::PROCESS_METADATA;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 use tonic_health::pb::{
     HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus,
     health_client::HealthClient,
@@ -54,7 +54,7 @@ pub(super) struct ProbeResult {
 pub(super) async fn probe_process(prober: &Prober, kind: Kind, endpoint: &str) -> ProbeResult {
     let health = prober.call(endpoint, check).await;
     let cluster = match (&health, kind) {
-        (Ok(_), Kind::FlareDb) => Some(prober.call(endpoint, flaredb).await),
+        (Ok(_), Kind::FlareDb) => prober.call(endpoint, flaredb).await.transpose(),
         (Ok(_), Kind::ChainFire) => Some(prober.call(endpoint, chainfire).await),
         _ => None,
     };
@@ -67,10 +67,14 @@ async fn check(caller: AuthChannel) -> Result<Response<HealthCheckResponse>, Sta
     HealthClient::new(caller).check(HealthCheckRequest::default()).await
 }
 
-async fn flaredb(caller: AuthChannel) -> Result<ClusterView, Status> {
-    let status = ClusterClient::new(caller).status(StatusRequest {}).await?.into_inner();
+/// Returns `None` for a project's member, who may not read the cluster's status.
+async fn flaredb(caller: AuthChannel) -> Result<Option<ClusterView>, Status> {
+    let status = match ClusterClient::new(caller).status(StatusRequest {}).await {
+        Err(status) if status.code() == Code::PermissionDenied => return Ok(None),
+        response => response?.into_inner(),
+    };
     // There is one region; with several, the first is the one that knows the cluster's members.
-    Ok(status.regions.into_iter().next().map(view_from_region).unwrap_or_default())
+    Ok(Some(status.regions.into_iter().next().map(view_from_region).unwrap_or_default()))
 }
 
 fn view_from_region(region: RegionStatus) -> ClusterView {
@@ -157,6 +161,7 @@ impl ProbeResult {
             members: view.map(|view| view.members.clone()).unwrap_or_default(),
             unmet: self.report.as_ref().map(Report::unmet).unwrap_or_default(),
             notes: self.notes(),
+            refusal: None,
         }
     }
 

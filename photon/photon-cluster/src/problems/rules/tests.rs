@@ -3,7 +3,10 @@
 use photon_join_proto::cloud::Inspection;
 
 use super::{nodes::DAY_S, *};
-use crate::problems::processes::{Member, Warning};
+use crate::problems::{
+    RefusedStore,
+    processes::{Member, Warning},
+};
 
 const NOW_S: u64 = 1_800_000_000;
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -119,6 +122,36 @@ fn dead_node_is_one_problem_and_its_checks_are_unknown() {
     cloud.processes[3].health = Health::NotReady;
     assert_eq!(cloud.summary(), "error node/b, error node/c, error quorum/lost");
     assert!(cloud.evaluate().unknown.contains("clock/a"));
+}
+
+fn single_node() -> Cloud {
+    let mut cloud = Cloud::healthy();
+    cloud.nodes.retain(|name, _| name == "a");
+    let row = |service| ProcessRow { members: Vec::new(), ..process(service, "a") };
+    cloud.processes = ["chainfire", "flaredb", "photon-join"].map(row).into();
+    cloud
+}
+
+#[test]
+fn refused_store_replaces_lost_quorum_and_dead_node() {
+    let mut cloud = single_node();
+    cloud.processes[0].health = Health::NoAnswer;
+    cloud.processes[0].refusal = Some(RefusedStore::new("it is lost", "mount it"));
+    assert_eq!(cloud.summary(), "error database/chainfire");
+    assert!(cloud.evaluate().into_problems()[0].fix.starts_with("mount it"));
+
+    cloud.processes[1].health = Health::NoAnswer;
+    assert_eq!(cloud.summary(), "error database/chainfire, error process/flaredb/a");
+    cloud.power_off("a");
+    assert_eq!(cloud.summary(), "error database/chainfire");
+}
+
+#[test]
+fn only_voter_is_not_advised_to_recover() {
+    let mut cloud = single_node();
+    cloud.processes[0].health = Health::NoAnswer;
+    assert_eq!(cloud.summary(), "error quorum/lost, error process/chainfire/a");
+    assert!(cloud.evaluate().into_problems()[0].fix.starts_with("start the only voter"));
 }
 
 #[test]

@@ -42,3 +42,6 @@ reports() {
     jq -e --arg service "$1" --arg text "$2" 'any(.level == "error" and .check == "database"
         and (.subject | startswith($service)) and (.found | contains($text)) and (.fix | contains("photon restore")))' findings.json
 }
+
+# The finding of the last `reports` is the only error.
+is_only_error() { jq -e 'map(select(.level == "error")) | length == 1' findings.json; }

@@ -17,11 +17,15 @@ stop cloud TERM
 
 rm -r data/flaredb-1
 refused 'flaredb-1 is missing or empty' photon up --data data
+reports flaredb 'flaredb-1 is missing or empty'
+is_only_error
 rmdir data/flaredb-1
 mv original data/flaredb-1
 rm -r data/chainfire-1
 up
 prints 'runs without ChainFire' cat cloud.log
+reports chainfire 'chainfire-1 is missing or empty'
+is_only_error
 serves kept
 create new
 serves new

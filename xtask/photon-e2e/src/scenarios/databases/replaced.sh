@@ -32,6 +32,8 @@ swap flaredb restored
 eventually data/bin/flaredb namespace list
 stop cloud TERM
 refused 'empty database' photon up --data data
+reports flaredb 'empty database'
+is_only_error
 up --accept-database
 prints '[]' photon --output json dns zone list
 photon dns zone create second.test
