@@ -19,7 +19,9 @@ use metadata_store::{
     Backend, Cache, CacheLimits, Credentials, MetadataConfig, MetadataStore, OpenError, Snapshot, StoreError,
     Version, open_shared,
 };
-use photon_runtime::{Authenticator, Context, Principal, TokenSource, TokensUnread, UserRef, errors::chain};
+use photon_runtime::{
+    Authenticator, Context, Principal, TokenRefusal, TokenSource, TokensUnread, UserRef, errors::chain,
+};
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, timeout},
@@ -260,6 +262,14 @@ impl TokenSource for Projects {
 
     fn scoped_owner(&self, sha256_hex: &str, project: &str) -> Result<Option<Principal>, TokensUnread> {
         self.authenticate(sha256_hex, Some(project))
+    }
+
+    fn refusal(&self, sha256_hex: &str) -> Option<TokenRefusal> {
+        let stored = self.stored_token(sha256_hex)?;
+        if !stored.is_valid() {
+            return Some(TokenRefusal::Expired);
+        }
+        (self.owner_state(&stored.owner?) == OwnerState::Suspended).then_some(TokenRefusal::Suspended)
     }
 
     fn user(&self, sha256_hex: &str) -> Option<UserRef> {

@@ -24,7 +24,7 @@ use tonic::Status;
 pub(crate) use self::member_call::{MemberCall, explain_denial};
 use self::tokens::Tokens;
 pub use self::{
-    source::{StoredCredential, TokenSource, TokensUnread},
+    source::{StoredCredential, TokenRefusal, TokenSource, TokensUnread},
     tokens::{TokensError, add_token, remove_token},
 };
 use crate::{
@@ -78,6 +78,8 @@ pub(crate) enum Unauthenticated {
     Scheme,
     #[error("the token is not known here: it was mistyped, revoked, or belongs to another cluster")]
     Token,
+    #[error(transparent)]
+    Refused(TokenRefusal),
     #[error("the certificate has no valid identity: {0}")]
     Certificate(IdentityError),
     #[error(transparent)]
@@ -218,11 +220,14 @@ impl Authenticator {
             return Ok((principal, None));
         }
         let fallback = self.fallback.as_ref().ok_or(Unauthenticated::Token)?;
-        let owner = match split_scope(token) {
-            (secret, Some(project)) => fallback.scoped_owner(&digest_hex(secret), project)?,
-            (secret, None) => fallback.owner(&digest_hex(secret))?,
+        let (secret, scope) = split_scope(token);
+        let digest = digest_hex(secret);
+        let owner = match scope {
+            Some(project) => fallback.scoped_owner(&digest, project)?,
+            None => fallback.owner(&digest)?,
         };
-        Ok((Arc::new(owner.ok_or(Unauthenticated::Token)?), Some(StoredCredential)))
+        let refusal = || fallback.refusal(&digest).map_or(Unauthenticated::Token, Unauthenticated::Refused);
+        Ok((Arc::new(owner.ok_or_else(refusal)?), Some(StoredCredential)))
     }
 
     fn owner(&self, token: &str) -> Result<Arc<Principal>, Unauthenticated> {

@@ -68,7 +68,7 @@ pub mod token;
 pub mod version;
 mod whole_file;
 
-pub use auth::{Authenticator, StoredCredential, TokenSource, TokensUnread};
+pub use auth::{Authenticator, StoredCredential, TokenRefusal, TokenSource, TokensUnread};
 pub use authorize::{Action, Denied, Resource, SYSTEM_PROJECT, authorize, authorize_zone};
 pub use budget::{Budget, BudgetPermit};
 pub use ca_discovery::{CaDiscoveryError, CaPin, authority_sha256};

@@ -16,7 +16,9 @@ use flaredb_node::Admission;
 use metadata_store::{Backend, MetadataConfig};
 use parking_lot::Mutex;
 use photon_projects::{DatabaseBudget, NAMESPACE, Projects};
-use photon_runtime::{Budget, BudgetPermit, Context, Principal, TokenSource, TokensUnread, UserRef};
+use photon_runtime::{
+    Budget, BudgetPermit, Context, Principal, TokenRefusal, TokenSource, TokensUnread, UserRef,
+};
 use tokio::{sync::OwnedSemaphorePermit, task::JoinSet, time::timeout};
 
 pub(crate) use self::{
@@ -138,6 +140,10 @@ impl TokenSource for Tenants {
 
     fn scoped_owner(&self, sha256_hex: &str, project: &str) -> Result<Option<Principal>, TokensUnread> {
         self.projects.scoped_owner(sha256_hex, project).or_else(|unread| self.unknown_if_empty(unread))
+    }
+
+    fn refusal(&self, sha256_hex: &str) -> Option<TokenRefusal> {
+        self.projects.refusal(sha256_hex)
     }
 
     fn user(&self, sha256_hex: &str) -> Option<UserRef> {

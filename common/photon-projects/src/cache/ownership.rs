@@ -50,7 +50,7 @@ impl Projects {
         }
     }
 
-    fn stored_token(&self, sha256_hex: &str) -> Option<StoredToken> {
+    pub(super) fn stored_token(&self, sha256_hex: &str) -> Option<StoredToken> {
         let CacheState::Records(records) = self.0.state.borrow().clone() else { return None };
         StoredToken::decode(records.cache.snapshot().get(&records::token(sha256_hex))?).ok()
     }

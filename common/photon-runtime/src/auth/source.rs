@@ -22,6 +22,11 @@ pub trait TokenSource: fmt::Debug + Send + Sync {
         Ok(None)
     }
 
+    /// Returns why a token that still exists has no principal. It must use in-memory data.
+    fn refusal(&self, _sha256_hex: &str) -> Option<TokenRefusal> {
+        None
+    }
+
     /// Returns the user if the hash is that of a valid session. It must use in-memory data.
     fn user(&self, _sha256_hex: &str) -> Option<UserRef> {
         None
@@ -37,6 +42,21 @@ pub trait TokenSource: fmt::Debug + Send + Sync {
     fn connections_max(&self, _project_id: &str) -> Option<usize> {
         None
     }
+}
+
+/// Why a stored token does not work. Only a caller who presents the token learns this.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TokenRefusal {
+    /// The user who owns it has lost the necessary access.
+    #[error(
+        "the token is suspended: the user who created it is disabled or deleted, or lacks the role. Ask an \
+         operator to restore that access, or to hand the token over to its project"
+    )]
+    Suspended,
+    /// The time is outside its lifetime.
+    #[error("the token has expired, or this node's clock is wrong; create a new token")]
+    Expired,
 }
 
 /// In a request's extensions: the caller's token came from the [`TokenSource`], not from the tokens file.

@@ -13,6 +13,7 @@ s3() {
         -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "${@:3}"
 }
 use_token() { rpc "$1:7204" prismnet.v1.Networks/ListNetworks ci.token; }
+use_database() { rpc "$1:7001" flaredb.v1.ProjectBudgets/GetProjectBudget ci.token; }
 use_admin_token() { rpc "$1:7203" fiberlb.v1.LoadBalancers/ListLoadBalancers root.token; }
 use_neutron() { http "https://$1:9696/v2.0/networks" -H "X-Auth-Token: $(cat ci.token)"; }
 use_key() { s3 "$1" key.json -X PUT -d page; }
@@ -23,7 +24,7 @@ use_ec2() { http "https://$1:8773/" --aws-sigv4 aws:amz:us-east-1:ec2 --user "$(
 use_update() { printf 'server %s 5300\nzone shop.test\nupdate add a.shop.test 60 A 192.0.2.1\nsend\n' "$1" | at pc nsupdate -k tsig.key; }
 use_transfer() { prints SOA at pc dig "@$1" -p 5300 -k tsig.key +comments shop.test AXFR; }
 declare -A refusals=(
-    [token]=unauthenticated [admin_token]=unauthenticated [neutron]=401 [key]=suspended [tokens_key]=suspended
+    [token]=suspended [admin_token]=suspended [neutron]=401 [key]=suspended [tokens_key]=suspended
     [tokens_session]=InvalidToken [url]=suspended [ec2]=AuthFailure [update]=REFUSED [transfer]=REFUSED
 )
 addresses=(192.168.1.10 192.168.1.11)
@@ -57,6 +58,7 @@ by ada dns key create shop.test router --update --transfer > tsig.key
 ssh-keygen -q -t ed25519 -N '' -f laptop
 by ada vm key import laptop.pub --name laptop
 work token
+eventually use_database 192.168.1.10
 rpc 192.168.1.10:7202 lightningstor.v1.AccessKeys/CreateAccessKey ci.token | jq '.access_key = .key.id' > tokens-key.json
 rpc 192.168.1.10:7202 lightningstor.v1.Sessions/CreateSession ci.token > session.json
 by olga token create root --role admin > root.token
@@ -70,6 +72,8 @@ photon user disable ada > disabled.log 2>&1
 for name in ci router. laptop "$(jq -r .access_key tokens-key.json)" 'user hand-over'; do prints "$name" cat disabled.log; done
 prints 'join token' photon user disable olga
 are_refused "${!refusals[@]}"
+eventually refused 'token is suspended' use_database 192.168.1.10
+refused unauthenticated use_token 192.168.1.10
 namespace n3
 cable n3 12
 spawn_at n3 --name n3 --join "$join_token"

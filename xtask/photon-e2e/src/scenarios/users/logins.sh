@@ -72,6 +72,7 @@ has_ended laptop
 by olga project delete blog --yes
 prints "['shop']" field "[role['project_name'] for role in it if role['user'] == '$ada']" role list
 eventually prints unauthenticated list_networks
+prints 'token has expired' list_networks
 eventually prints True field 'it[0]["created_unix_ms"] <= it[0]["last_used_unix_ms"] < it[0]["expires_unix_ms"]' token list
 prints expired by olga token list
 logins="{(row['outcome'], row['address']) for row in it if row['action'] == 'LogIn'}"
