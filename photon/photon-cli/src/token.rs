@@ -17,6 +17,7 @@ use photon_projects::{DEFAULT_PROJECT, EditError, token_uses};
 use serde::Serialize;
 
 use crate::{
+    connect::flaredb,
     context::{self, Context},
     convention::json,
     failure::Misuse,
@@ -303,16 +304,23 @@ async fn create_at(voter: &Voter, request: CreateTokenRequest, lifetime: Option<
 
 /// Returns instructions for setting up a context with the new token.
 fn setup_hint(name: &str, context: &Context) -> String {
-    let storage = context.lightningstor_endpoint.as_deref().unwrap_or("URL");
-    let lb = context.fiberlb_endpoint.iter().map(|url| format!(" --fiberlb-endpoint {url}"));
-    let networking = context.prismnet_endpoint.iter().map(|url| format!(" --prismnet-endpoint {url}"));
-    let compute = context.plasmavmc_endpoint.iter().map(|url| format!(" --plasmavmc-endpoint {url}"));
-    let dns = context.flashdns_endpoint.iter().map(|url| format!(" --flashdns-endpoint {url}"));
-    let other_endpoints: String = lb.chain(networking).chain(compute).chain(dns).collect();
+    let database = Some(flaredb::endpoints(context).join(",")).filter(|urls| !urls.is_empty());
+    let endpoints = [
+        ("lightningstor", &context.lightningstor_endpoint),
+        ("fiberlb", &context.fiberlb_endpoint),
+        ("prismnet", &context.prismnet_endpoint),
+        ("plasmavmc", &context.plasmavmc_endpoint),
+        ("flashdns", &context.flashdns_endpoint),
+        ("flaredb", &database),
+    ];
+    let options: String = endpoints
+        .into_iter()
+        .filter_map(|(service, url)| Some(format!(" --{service}-endpoint {}", url.as_ref()?)))
+        .collect();
     format!(
         "The token is shown only once, and becomes valid within seconds. Save it in a file that no other \
-         user can read, and reference the file in a context:\n  photon context set {name} --lightningstor-endpoint \
-         {storage}{other_endpoints} --ca {} --token-file {name}.token",
+         user can read, and reference the file in a context:\n  photon context set {name}{options} --ca {} \
+         --token-file {name}.token",
         context.ca.display()
     )
 }

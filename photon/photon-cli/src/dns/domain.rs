@@ -3,13 +3,14 @@
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use flashdns_proto::v1::GetQuotaRequest;
-use photon_client::{operations::domains, session};
+use metadata_store::{OpenError, StoreError};
+use photon_client::{failure::find_cause, operations::domains, session};
 use photon_cluster::cloud::{
     DomainGrant, Empty, GrantDomainRequest, RevokeDomainRequest, domains_client::DomainsClient,
 };
 use photon_projects::{EditError, domains::normalize};
 use serde::Serialize;
-use tonic::Code;
+use tonic::{Code, Status};
 
 use crate::{
     connect::{AuthChannel, FlashDns},
@@ -132,9 +133,23 @@ async fn list_all(context: &Context, timeout_s: u64) -> Result<Option<Vec<Domain
     if context.flaredb_endpoints.is_empty() && session::read(context).is_none() {
         return Ok(None);
     }
+    match read_all(context, timeout_s).await {
+        // A member's context may list FlareDB too.
+        Err(error) if is_denied(&error) => Ok(None),
+        result => result,
+    }
+}
+
+fn is_denied(error: &anyhow::Error) -> bool {
+    let is_denied_by_api =
+        find_cause::<Status>(error).is_some_and(|status| status.code() == Code::PermissionDenied);
+    is_denied_by_api || matches!(find_cause(error), Some(OpenError::Store(StoreError::Denied { .. })))
+}
+
+async fn read_all(context: &Context, timeout_s: u64) -> Result<Option<Vec<DomainGrant>>> {
     match Route::select(context.clone(), timeout_s).await? {
         Route::Api(voter) => match client(&voter).list_domain_grants(voter.request(Empty {})).await {
-            Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unimplemented) => Ok(None),
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
             response => Ok(Some(response?.into_inner().grants)),
         },
         Route::Direct(access) => match access.open().await? {

@@ -22,7 +22,7 @@ use self::{
 };
 use crate::storage::parse_size;
 use crate::{
-    connect::{FiberLb, FlashDns, LightningStor, PlasmaVmc, PrismNet},
+    connect::{FiberLb, FlashDns, LightningStor, PlasmaVmc, PrismNet, flaredb},
     context::Context,
     convention::json,
     output::{Output, Row, line, remark},
@@ -201,6 +201,9 @@ impl ProjectUsage {
 /// Prints a project's usage, quotas and resources.
 pub(super) async fn show(project: &str, context: &Context, timeout_s: u64, output: Output) -> Result<()> {
     let usage = read_usage(project, context, timeout_s).await?;
+    if has_only_database(context) {
+        return print(&usage, None, output);
+    }
     // The quotas are useful even if a node is too old to list the resources.
     let resources = Box::pin(inventory::list(context, project, timeout_s)).await;
     let resources =
@@ -208,19 +211,30 @@ pub(super) async fn show(project: &str, context: &Context, timeout_s: u64, outpu
     print(&usage, resources.ok().as_deref(), output)
 }
 
-/// Collects a project's usage and quotas from all services of the context.
-async fn read_usage(project: &str, context: &Context, timeout_s: u64) -> Result<ProjectUsage> {
-    let mut usage = ProjectUsage { name: project.to_owned(), ..ProjectUsage::default() };
-    let error_context = "the project cannot be shown";
-    // A context without any service gets the error for a missing LightningSTOR, which explains how to add it.
-    let other_endpoints = [
+fn has_services(context: &Context) -> bool {
+    let endpoints = [
+        &context.lightningstor_endpoint,
         &context.flashdns_endpoint,
         &context.fiberlb_endpoint,
         &context.prismnet_endpoint,
         &context.plasmavmc_endpoint,
     ];
-    let has_others = other_endpoints.into_iter().any(Option::is_some);
-    if context.lightningstor_endpoint.is_some() || !has_others {
+    endpoints.into_iter().any(Option::is_some)
+}
+
+fn has_only_database(context: &Context) -> bool {
+    !has_services(context) && !flaredb::endpoints(context).is_empty()
+}
+
+/// Collects a project's usage and quotas from all services of the context.
+async fn read_usage(project: &str, context: &Context, timeout_s: u64) -> Result<ProjectUsage> {
+    let mut usage = ProjectUsage { name: project.to_owned(), ..ProjectUsage::default() };
+    let error_context = "the project cannot be shown";
+    if has_only_database(context) {
+        return Box::pin(database::read_usage(project, context, timeout_s)).await.context(error_context);
+    }
+    // A context without any service gets the error for a missing LightningSTOR, which explains how to add it.
+    if context.lightningstor_endpoint.is_some() || !has_services(context) {
         let storage = LightningStor::from_context(context, timeout_s)?;
         let request = lightningstor::GetProjectRequest { project: project.to_owned() };
         let response = storage.projects().get_project(storage.request(request)).await;

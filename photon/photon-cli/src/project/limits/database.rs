@@ -2,12 +2,12 @@
 
 use anyhow::Result;
 use clap::Args;
-use flaredb_proto::v1::SetProjectBudgetRequest;
+use flaredb_proto::v1::{ProjectBudget, SetProjectBudgetRequest};
 use photon_runtime::errors::chain;
 use tonic::Code;
 
 use super::ProjectUsage;
-use crate::{connect::flaredb, context::Context, output::remark, storage::parse_size};
+use crate::{connect::flaredb, context::Context, output::remark, route::direct_access, storage::parse_size};
 
 /// Limits the wait of a caller whose firewall admits only the other services' ports.
 const SHOW_TIMEOUT_S: u64 = 3;
@@ -58,21 +58,38 @@ impl ProjectUsage {
         }
         let client = flaredb::client(context, SHOW_TIMEOUT_S)?;
         match client.projects().budget(project).await {
-            Ok(budget) => {
-                self.push("db space bytes", Some(budget.bytes_reserved), Some(budget.bytes_max));
-                self.push(
-                    "db namespaces",
-                    Some(budget.namespaces.into()),
-                    Some(budget.namespaces_max.into()),
-                );
-                self.push("db watches", None, Some(budget.watches_max.into()));
-                self.push("db connections", None, Some(budget.connections_max.into()));
-                self.push("db rate", None, Some(budget.units_per_second.into()));
-            }
+            Ok(budget) => self.add_database_budget(&budget),
             // An earlier release knows neither the call nor a project's tokens.
             Err(error) if matches!(error.code(), Code::Unimplemented | Code::Unauthenticated) => {}
             Err(error) => remark(&format!("The database budget is unknown: {}", chain(&error))),
         }
         Ok(())
     }
+
+    fn add_database_budget(&mut self, budget: &ProjectBudget) {
+        self.push("db space bytes", Some(budget.bytes_reserved), Some(budget.bytes_max));
+        self.push("db namespaces", Some(budget.namespaces.into()), Some(budget.namespaces_max.into()));
+        self.push("db watches", None, Some(budget.watches_max.into()));
+        self.push("db connections", None, Some(budget.connections_max.into()));
+        self.push("db rate", None, Some(budget.units_per_second.into()));
+    }
+}
+
+/// Reads the usage in a context that has only FlareDB.
+pub(super) async fn read_usage(project: &str, context: &Context, timeout_s: u64) -> Result<ProjectUsage> {
+    let budget = flaredb::client(context, timeout_s)?.projects().budget(project).await?;
+    let id = budget.project_id.clone();
+    let name = match project {
+        name if !name.is_empty() && name != id => name.to_owned(),
+        _ => find_name(&id, context, timeout_s).await.unwrap_or_else(|| id.clone()),
+    };
+    let mut usage = ProjectUsage { id, name, ..ProjectUsage::default() };
+    usage.add_database_budget(&budget);
+    Ok(usage)
+}
+
+/// Only an operator can read the names in FlareDB.
+async fn find_name(id: &str, context: &Context, timeout_s: u64) -> Option<String> {
+    let editor = direct_access(context.clone(), timeout_s).open().await.ok()??;
+    Some(editor.project(id).await.ok()?.name)
 }
