@@ -6,6 +6,7 @@
 //! [`write_private`] accesses files.
 
 mod certified;
+mod names;
 mod proof;
 mod replacement;
 
@@ -26,6 +27,7 @@ use time::OffsetDateTime;
 
 pub use self::{
     certified::{Certified, sha256_hex},
+    names::{FLAREDB_NAME, is_reserved_name},
     proof::{is_proof, prove},
     replacement::{ca_for_key, create_next_ca, is_signed_by, recertify, split_certificates},
 };
@@ -61,7 +63,8 @@ pub struct Issued {
 pub struct Leaf {
     /// The SPIFFE identity of the process.
     pub identity: Identity,
-    /// The DNS names to include as subject alternative names.
+    /// The DNS names to include as subject alternative names. [Reserved](is_reserved_name) ones are ignored,
+    /// and FlareDB always gets [`FLAREDB_NAME`].
     pub dns_names: Vec<String>,
     /// The IP addresses to include as subject alternative names.
     pub addresses: Vec<IpAddr>,
@@ -255,8 +258,8 @@ fn base_params(common_name: &str, validity: Validity) -> CertificateParams {
 
 fn subject_alt_names(leaf: &Leaf) -> Result<Vec<SanType>, PkiError> {
     let mut names = vec![SanType::URI(leaf.identity.to_string().try_into()?)];
-    for name in &leaf.dns_names {
-        names.push(SanType::DnsName(name.as_str().try_into()?));
+    for name in names::dns_names(&leaf.identity, &leaf.dns_names) {
+        names.push(SanType::DnsName(name.try_into()?));
     }
     names.extend(leaf.addresses.iter().copied().map(SanType::IpAddress));
     Ok(names)

@@ -203,6 +203,14 @@ impl Init {
 
 impl Issue {
     fn run(self) -> Result<()> {
+        // Some clients take the common name of a user's certificate for a host name.
+        if let Some(name) = self.addresses.iter().chain(&self.user).find(|name| pki::is_reserved_name(name)) {
+            let shared = pki::FLAREDB_NAME;
+            let message = format!(
+                "the name {name} is reserved; choose another. Every FlareDB certificate has {shared} by itself"
+            );
+            return Err(Misuse(message).into());
+        }
         let ca = Issued {
             cert_pem: read_ca_file(&self.dir, "ca.crt")?,
             key_pem: read_ca_file(&self.dir, "ca.key")?,

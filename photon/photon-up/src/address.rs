@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use photon_runtime::output::remark;
+use photon_runtime::{output::remark, pki};
 
 use crate::{
     Options, backends, deployment,
@@ -24,6 +24,9 @@ const PENDING_ADDRESS_FILE: &str = "new-address";
 
 pub(crate) fn parse_tls_san(text: &str) -> Result<String, &'static str> {
     let name = text.trim().trim_end_matches('.').to_ascii_lowercase();
+    if pki::is_reserved_name(&name) {
+        return Err("names under photon.invalid are reserved; FlareDB's certificates already have theirs");
+    }
     let is_valid = name.parse::<IpAddr>().is_ok() || photon_cluster::is_host_name(&name);
     is_valid
         .then_some(name)
@@ -104,4 +107,17 @@ fn change_address(paths: &Paths, node: &LocalNode) -> Result<()> {
     fs::File::open(&paths.data)?.sync_all()?;
     remark(&format!("this node is now {} at {}", node.name, node.address));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reserved_names_are_refused_as_extra_sans() {
+        for name in [pki::FLAREDB_NAME, "*.Photon.Invalid."] {
+            assert!(parse_tls_san(name).unwrap_err().contains("reserved"), "{name}");
+        }
+        assert_eq!(parse_tls_san("*.Example.org.").unwrap(), "*.example.org");
+    }
 }

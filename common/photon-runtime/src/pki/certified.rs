@@ -6,7 +6,7 @@ use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use sha2::{Digest as _, Sha256};
 use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 
-use super::{Leaf, PkiError, Validity};
+use super::{Leaf, PkiError, Validity, names};
 use crate::identity::Identity;
 
 /// The identity, key, names and expiry of a parsed certificate.
@@ -66,6 +66,12 @@ impl Certified {
         (self.starts_unix_s..=self.expires_unix_s).contains(&unix_s)
     }
 
+    /// Whether a renewal would change the DNS names, as for a FlareDB certificate without its shared name.
+    pub fn has_outdated_names(&self) -> bool {
+        let Some(identity) = &self.identity else { return false };
+        names::dns_names(identity, &self.dns_names) != self.dns_names
+    }
+
     pub(super) fn has_subject_and_key_of(&self, other: &Self) -> bool {
         self.subject == other.subject && self.public_key == other.public_key
     }
@@ -100,7 +106,7 @@ mod tests {
         let ca = create_ca("photon", Validity::days(1).unwrap()).unwrap();
         let leaf = Leaf {
             identity: Identity::new("photon", "flaredb", "2").unwrap(),
-            dns_names: vec!["db2".to_owned()],
+            dns_names: vec!["db2".to_owned(), names::FLAREDB_NAME.to_owned()],
             addresses: vec!["10.0.0.2".parse().unwrap(), "fd00::2".parse().unwrap()],
             validity: Validity::days(1).unwrap(),
         };

@@ -147,3 +147,17 @@ fn user_certificate_has_no_service_identity() {
     let error = Tls::load(&tls, &auth, "flaredb").unwrap_err().to_string();
     assert!(error.contains("it has 0 URI names"), "{error}");
 }
+
+#[test]
+fn flaredb_name_is_refused_for_other_certificates() {
+    let home = Home::new();
+    home.run_ok(&["pki", "init", "--dir", "pki", "--cluster", "photon"]);
+    for owner in ["--user flaredb.photon.invalid", "--service shop --node 1 --address *.photon.invalid"] {
+        let args: Vec<_> = "pki issue --dir pki".split(' ').chain(owner.split(' ')).collect();
+
+        let output = home.photon(&args);
+
+        assert_eq!(output.code, 64);
+        assert!(output.stderr.contains("is reserved"), "{}", output.stderr);
+    }
+}

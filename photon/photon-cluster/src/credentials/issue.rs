@@ -61,15 +61,19 @@ impl CredentialStore {
         keys.into_iter().map(certificate).collect()
     }
 
-    /// Renews the local service certificates that are due and returns their names. Manually issued
-    /// certificates are not renewed.
+    /// Renews the local service certificates that are due or have outdated names, and returns their file
+    /// stems. Manually issued certificates are not renewed.
     pub fn renew_own(&self, lifetime: Duration) -> Result<Vec<String>, CredentialError> {
-        self.reissue(lifetime, |old, now_s| is_renewal_due(old.expires_unix_s, now_s, lifetime))
+        self.reissue(lifetime, |old, now_s| {
+            old.has_outdated_names() || is_renewal_due(old.expires_unix_s, now_s, lifetime)
+        })
     }
 
     /// Like [`Self::renew_own`], for a cloud without an address, whose certificates last for years.
     pub fn renew_standalone(&self) -> Result<Vec<String>, CredentialError> {
-        self.reissue(INITIAL_LIFETIME, |old, now_s| old.expires_unix_s < now_s + STANDALONE_MARGIN_S)
+        self.reissue(INITIAL_LIFETIME, |old, now_s| {
+            old.has_outdated_names() || old.expires_unix_s < now_s + STANDALONE_MARGIN_S
+        })
     }
 
     /// Reissues the CA and service certificates that are expired or not valid yet, as after a correction of
@@ -121,8 +125,8 @@ impl CredentialStore {
         self.write(TLS_SAN, contents.as_bytes())
     }
 
-    /// On a voter, reissues the certificates that lack the node's name, its address or an extra SAN. Keys and
-    /// expiry times are unchanged.
+    /// On a voter, reissues the certificates that lack the node's name, its address, an extra SAN or their
+    /// service's shared name. Keys and expiry times are unchanged.
     ///
     /// # Errors
     /// If the directory cannot be read or written.
@@ -131,7 +135,7 @@ impl CredentialStore {
             let remaining = Duration::from_secs(old.expires_unix_s.saturating_sub(unix_ms() / 1_000));
             if let Some(mut leaf) =
                 old.renewal_leaf(Validity::lasting(remaining)).filter(|leaf| is_managed(&leaf.identity))
-                && self.add_missing_sans(&mut leaf, node, address)
+                && (self.add_missing_sans(&mut leaf, node, address) || old.has_outdated_names())
             {
                 let cert_pem = pki::certify(&self.authority()?, &leaf, &old.public_key)?;
                 self.write(&format!("{name}.crt"), cert_pem.as_bytes())?;
@@ -147,7 +151,8 @@ impl CredentialStore {
         let address = address.to_string();
         let initial_count = leaf.addresses.len() + leaf.dns_names.len();
         let node_label = Some(node).filter(|node| !node.contains('.'));
-        for name in extra_sans.lines().chain([address.as_str()]).chain(node_label) {
+        let extra_sans = extra_sans.lines().filter(|name| !pki::is_reserved_name(name));
+        for name in extra_sans.chain([address.as_str()]).chain(node_label) {
             match name.parse() {
                 Ok(address) if !leaf.addresses.contains(&address) => leaf.addresses.push(address),
                 Err(_) if is_host_name(name) && !leaf.dns_names.iter().any(|existing| existing == name) => {

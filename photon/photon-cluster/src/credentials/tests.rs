@@ -135,6 +135,65 @@ fn standalone_certificates_are_renewed_before_any_warning() {
     assert_eq!(store.renew_standalone().unwrap(), ["flaredb-1"]);
 }
 
+fn has_flaredb_name(pem: &str) -> bool {
+    let leaf = Certified::of_pem(pem).unwrap().renewal_leaf(Validity::lasting(DAY)).unwrap();
+    leaf.dns_names.iter().any(|name| pki::is_reserved_name(name))
+}
+
+#[test]
+fn joining_node_cannot_get_the_flaredb_name() {
+    let (_dir, store, _ca) = voter();
+    store.add_tls_sans(&[pki::FLAREDB_NAME.to_owned(), "*.photon.invalid".to_owned()]).unwrap();
+    let public_key = pki::public_key(&pki::create_key().unwrap()).unwrap();
+    let keys = crate::SERVICES.map(|service| Key {
+        service: service.to_owned(),
+        public_key: public_key.clone().into(),
+        expires_unix_s: 0,
+    });
+
+    let files = store.certify((pki::FLAREDB_NAME, ADDRESS), &keys, MONTH).unwrap();
+
+    assert_eq!(files.len(), keys.len());
+    for file in files {
+        assert!(!has_flaredb_name(str::from_utf8(&file.contents).unwrap()), "{}", file.name);
+    }
+}
+
+#[test]
+fn flaredb_certificate_without_its_name_is_reissued_once() {
+    let steps: [(Duration, fn(&CredentialStore)); 3] = [
+        (MONTH, |store| drop(store.renew_own(MONTH).unwrap())),
+        (2 * MONTH, |store| drop(store.renew_standalone().unwrap())),
+        (MONTH, |store| store.complete_names("", ADDRESS).unwrap()),
+    ];
+    for (lifetime, step) in steps {
+        let (_dir, store, ca) = voter();
+        issue(&store, &ca, "flashdns", lifetime);
+        store.write("flaredb-1.crt", flaredb_certificate_of_0_4(lifetime).as_bytes()).unwrap();
+        let keys = store.keys().unwrap();
+        let read = || ["flaredb-1.crt", "flashdns-1.crt"].map(|file| store.read_text(file).unwrap());
+        let before = read();
+        assert!(!has_flaredb_name(&before[0]));
+
+        step(&store);
+
+        let after = read();
+        assert!(has_flaredb_name(&after[0]));
+        assert_eq!(after[1], before[1]);
+        assert_eq!(store.keys().unwrap(), keys);
+        step(&store);
+        assert_eq!(read(), after);
+    }
+}
+
+/// Returns a self-signed certificate with the names that release 0.4.0 gave FlareDB.
+fn flaredb_certificate_of_0_4(lifetime: Duration) -> String {
+    let mut params = rcgen::CertificateParams::new([ADDRESS.to_string()]).unwrap();
+    params.subject_alt_names.push(rcgen::SanType::URI("spiffe://photon/flaredb/1".try_into().unwrap()));
+    params.not_after = (SystemTime::now() + lifetime).into();
+    params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem()
+}
+
 #[test]
 fn adding_own_keys_preserves_other_roster_entries() {
     let (dir, store, ca) = voter();
