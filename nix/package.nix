@@ -38,6 +38,9 @@ rustPlatform.buildRustPackage {
   doCheck = false;
 
   postInstall = ''
+    # The same files as in xtask/xtask/src/package/protos.rs.
+    mkdir -p "$out/share/photon/proto"
+    cp -r --no-preserve=mode "$src"/*/*-proto/proto/photon "$src"/common/*/proto/photon "$out/share/photon/proto"
     pushd "$out"
     mkdir -p lib/systemd/system share/man/man1 share/bash-completion/completions \
       share/fish/vendor_completions.d share/zsh/site-functions

@@ -92,6 +92,8 @@ pub const PROGRAMS: &[(&str, &str)] = &[
     ("pebble", "pebble"),
     ("ping", "iputils-ping"),
     ("protoc", "protobuf-compiler libprotobuf-dev"),
+    ("protoc-gen-go", "protoc-gen-go"),
+    ("protoc-gen-go-grpc", "protoc-gen-go-grpc"),
     ("psql", "postgresql"),
     ("pyflakes3", "pyflakes3"),
     ("python3", "python3-venv"),

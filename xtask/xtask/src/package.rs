@@ -10,6 +10,7 @@ mod archive;
 mod control;
 mod manual;
 mod notices;
+mod protos;
 
 use std::{
     collections::BTreeMap,
@@ -20,6 +21,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
+pub use self::protos::proto_files;
 use crate::{
     image::{sha256, stripped},
     process::output,
@@ -113,6 +115,9 @@ fn tree(photon: &Path, sources: &Path, dir: &Path) -> Result<Tree> {
             tree.insert(path, Entry::Text(fs::read(entry.path())?));
         }
     }
+    for (name, file) in proto_files(sources)? {
+        tree.insert(format!("share/{PHOTON}/proto/{}", name.display()), Entry::Text(fs::read(file)?));
+    }
     tree.insert(format!("{doc}/THIRD-PARTY-NOTICES"), Entry::Text(notices::render(sources)?.into_bytes()));
     add_help(&mut tree, photon, dir)?;
     Ok(tree)
@@ -178,6 +183,8 @@ mod tests {
                 "usr/share/doc/photon/CHANGELOG.md",
                 "usr/share/doc/photon/docs/images/console.png",
                 "usr/share/doc/photon/flaredb/README.md",
+                "usr/share/doc/photon/examples/flaredb/cart.py",
+                "usr/share/photon/proto/photon/flaredb/v1/kvrpc.proto",
             ] {
                 assert!(text.contains(file), "{file} is missing in\n{text}");
             }

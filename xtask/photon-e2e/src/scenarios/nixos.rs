@@ -2,11 +2,16 @@
 
 pub(super) mod store;
 
-use std::{fs, process::Command};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
-use xtask::image;
+use xtask::{image, package};
 
 use self::store::{Binary, Nix};
 use super::{Run, one_cloud::build_image, scripts::script};
@@ -28,6 +33,7 @@ pub(super) async fn nix_files_evaluate_and_refuse_mistakes(run: Run) -> Result<(
         nix.on_flake(&["build", "--no-link", "--rebuild"], target)?;
     }
     check_source(&nix)?;
+    check_protos(&nix)?;
     check_image_configs(&nix)?;
     check_guide(&nix)
 }
@@ -62,6 +68,17 @@ fn check_source(nix: &Nix) -> Result<()> {
     let source = nix.on_flake(&["eval", "--raw"], "#photoncloud.src")?;
     let arguments = ["tree", "--locked", "--offline", "--package=photon", "--edges=no-dev"];
     output(Command::new("cargo").args(arguments).arg(format!("--manifest-path={source}/Cargo.toml")))?;
+    Ok(())
+}
+
+/// The package has the same proto files as xtask's.
+fn check_protos(nix: &Nix) -> Result<()> {
+    let package = nix.on_flake(&["eval", "--raw"], "#photoncloud.outPath")?;
+    let dir = format!("{package}/share/photon/proto");
+    let listing = output(Command::new("find").arg(dir).args(["-type", "f", "-printf", "%P\\n"]))?;
+    let actual: BTreeSet<_> = listing.lines().map(PathBuf::from).collect();
+    let expected: BTreeSet<_> = package::proto_files(Path::new("."))?.into_keys().collect();
+    ensure!(actual == expected, "Nix's package has {actual:?}, but xtask's has {expected:?}");
     Ok(())
 }
 
