@@ -29,15 +29,15 @@ refused 'may not' by shop project limit shop --db-space 1G
 fails connects shop 7001
 
 # The guide, with its example in a guest.
-ln -s "$root/flaredb" "$root/examples" n1/pki/ca.crt .
-guide sh > typed.sh
+ln -s n1/pki/ca.crt .
+guide sh | sed -e "s|/usr/share/photon|$root/flaredb/flaredb-proto|" -e "s|/usr/share/doc/photon|$root|" > typed.sh
 (
     # shellcheck disable=SC2317 # The guide calls it.
     python3() { eventually connects shop 7001 && at shop /usr/bin/python3 "$@"; }
     . typed.sh
 ) > typed.log
 prints "$(guide text)" cat typed.log
-prints "$(guide python)" cat examples/flaredb/cart.py
+prints "$(guide python)" cat "$root/examples/flaredb/cart.py"
 fails connects shop 2379
 fails connects bank 7001
 by shop -o json project show | jq -e '.db_space_bytes == 134217728 and .db_space_bytes_max == 1073741824'

@@ -31,8 +31,8 @@ REFUSAL_PAUSE_S = 0.1
 Code = grpc.StatusCode
 
 
-def connect(project: str) -> KvCasStub:
-    return cart.connect(f"{HOST}:7001", CA, f"{project}.token")
+def connect(project: str) -> cart.Database:
+    return cart.Database([f"{HOST}:7001"], CA, f"{project}.token", "data")
 
 
 def write(db: KvCasStub) -> None:
@@ -66,7 +66,7 @@ def read_others(db: KvCasStub) -> None:
 
 
 def saturate(saturated: Event, finished: Event) -> None:
-    db = connect("noisy")
+    db = connect("noisy").voters[0]
 
     def repeat(operation: Callable[[KvCasStub], None]) -> Counter[str]:
         counts: Counter[str] = Counter()
@@ -92,6 +92,9 @@ def saturate(saturated: Event, finished: Event) -> None:
 def time_changes(phase: str, duration_s: int) -> float:
     """Returns the median time of a DNS change. The project `quiet` writes between the changes."""
     quiet = connect("quiet")
+    # The example's retries would hide a failure.
+    cart.TRANSIENT.clear()
+    cart.ATTEMPT_TIMEOUT_S = 10
     dns = http.client.HTTPSConnection(HOST, 7201, context=ssl.create_default_context(cafile=CA), timeout=10)
     token = Path("n1/pki/admin.token").read_text().strip()
     headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
@@ -107,9 +110,9 @@ def time_changes(phase: str, duration_s: int) -> float:
         times.append(time.monotonic() - started)
         assert response.status == 200, text
         # This key would come first in a scan of `noisy`.
-        cart.increment(quiet, "data", f"count/{phase}".encode())
+        cart.increment(quiet, f"count/{phase}".encode())
         time.sleep(CHANGE_INTERVAL_S)
-    records, _ = cart.scan(quiet, "data", f"count/{phase}".encode(), b"")
+    records, _ = quiet.scan(f"count/{phase}".encode())
     assert list(records.values()) == [b"%d" % len(times)], records
     median = statistics.median(times)
     print(f"{phase}: {len(times)} DNS changes, median {median * 1000:.1f} ms, longest {max(times) * 1000:.1f} ms")
