@@ -161,7 +161,8 @@ fn joining_node_cannot_get_the_flaredb_name() {
 
 #[test]
 fn flaredb_certificate_without_its_name_is_reissued_once() {
-    let steps: [(Duration, fn(&CredentialStore)); 3] = [
+    type Step = fn(&CredentialStore);
+    let steps: [(Duration, Step); 3] = [
         (MONTH, |store| drop(store.renew_own(MONTH).unwrap())),
         (2 * MONTH, |store| drop(store.renew_standalone().unwrap())),
         (MONTH, |store| store.complete_names("", ADDRESS).unwrap()),
