@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// x86-64-v2, which every node has. Instances without [`Hardware`] get exactly this.
+/// x86-64-v2 with AES and PCLMULQDQ. Instances without [`Hardware`] get exactly this. On a node that lacks the
+/// two, guests boot without them.
 pub const BASE_CPU: &str = "Westmere-v1";
 /// The model that passes the node's own CPU through.
 pub const HOST_CPU: &str = "host";

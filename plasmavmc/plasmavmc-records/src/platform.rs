@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    hardware::{HOST_CPU, Hardware},
+    hardware::{BASE_CPU, HOST_CPU, Hardware},
     records::HostRecord,
 };
 
@@ -59,6 +59,9 @@ impl Platform {
         match self.cpu_model.as_deref() {
             Some(HOST_CPU) => Err("the CPU model host cannot be live-migrated".to_owned()),
             Some(model) if !to.cpu_models.contains(model) => Err(format!("it has no CPU model {model:?}")),
+            None if !to.cpu_models.contains(BASE_CPU) => {
+                Err(format!("its CPU lacks a feature of {BASE_CPU}, such as AES or PCLMULQDQ"))
+            }
             _ if to.qemu_version < self.qemu_version => Err("its QEMU is older".to_owned()),
             _ => Ok(()),
         }
@@ -74,7 +77,7 @@ mod tests {
         let capabilities = Capabilities {
             qemu_version: (8, 2),
             cpu_vendor: vendor.map(str::to_owned),
-            cpu_models: ["Haswell".to_owned()].into(),
+            cpu_models: ["Haswell", BASE_CPU].map(str::to_owned).into(),
             cpu_features: ["avx".to_owned()].into(),
             ..Capabilities::default()
         };
@@ -114,5 +117,17 @@ mod tests {
         ] {
             assert_eq!(guest.check_migration(&host, &host).err().as_deref(), expected, "{guest:?}");
         }
+    }
+
+    #[test]
+    fn migration_needs_the_features_of_the_base_cpu() {
+        let source = node(None);
+        let mut destination = node(None);
+        destination.capabilities.as_mut().unwrap().cpu_models.remove(BASE_CPU);
+
+        let error =
+            Platform::at_next_start(None, &source).check_migration(&source, &destination).unwrap_err();
+
+        assert!(error.contains("AES"), "{error}");
     }
 }

@@ -330,6 +330,7 @@ impl HypervisorInner {
         files.exits_on_panic = self.capabilities.qemu_version >= (7, 1);
         files.uses_io_thread = qemu_json::is_io_thread_safe(self.capabilities.qemu_version);
         files.offers_sata_trim = self.offers_sata_trim;
+        files.has_amd_cpu = self.capabilities.cpu_vendor.as_deref() == Some("AuthenticAMD");
         if let Some((code, _)) = spec.hardware.as_ref().and_then(|hardware| hardware.firmware.files()) {
             files.firmware = Some(descriptors.add(files::disk(&self.ovmf_dir.join(code), true)?));
         }

@@ -76,6 +76,7 @@ use self::{
 };
 pub(crate) use self::{
     messages::{IO_ERROR, RESTARTED},
+    silence::KILLED as KILLED_AFTER_HANG,
     transfers::TemporarySnapshot,
 };
 use crate::{

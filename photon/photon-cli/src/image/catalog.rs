@@ -7,13 +7,16 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args, Subcommand};
-use photon_runtime::output::{Row, remark};
+use photon_runtime::{
+    advice::{ErrorDetail, reworded},
+    output::{Row, remark},
+};
 use plasmavmc_proto::v1::{
     CatalogEntries, CatalogEntry, FetchImageRequest, GetImageRequest, ImageCatalog, ListCatalogRequest,
     UpdateCatalogRequest,
 };
 use serde::{Deserialize, Serialize};
-use tonic::Code;
+use tonic::{Code, Status};
 
 use crate::vm::{Session, check_response, text_file, transfer};
 
@@ -114,6 +117,25 @@ pub(crate) async fn fetch_if_missing(name: &str, session: &Session) -> Result<()
         Ok(_) => remark(&format!("downloading {name}, once for the whole cloud")),
     }
     transfer::wait_for_transfer(response, None, format!("image {name} was not fetched")).await.map(drop)
+}
+
+/// If an error is about a missing image, adds the catalog's versions of `name`, or else all its entries.
+pub(crate) async fn suggest(status: Status, name: &str, session: &Session) -> Status {
+    if ErrorDetail::of(&status).missing != "image" {
+        return status;
+    }
+    let response = session.client.catalog().list_catalog(session.request(ListCatalogRequest {})).await;
+    let entries = response.map(|response| response.into_inner().entries).unwrap_or_default();
+    let mut names: Vec<String> = entries.into_iter().map(|entry| entry.name).collect();
+    let is_version =
+        |entry: &String| entry.split_once(':').is_some_and(|(stem, _)| stem.eq_ignore_ascii_case(name));
+    if names.iter().any(is_version) {
+        names.retain(is_version);
+    }
+    if names.is_empty() {
+        return status;
+    }
+    reworded(&status, format!("{}; the catalog has {}", status.message(), names.join(", ")))
 }
 
 fn read_entries(file: &Path) -> Result<CatalogEntries> {

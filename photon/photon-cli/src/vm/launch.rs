@@ -86,7 +86,8 @@ struct Size {
     /// Memory, e.g. 512M or 2G. Default: the image's minimum, or 1G.
     #[arg(long, value_name = "SIZE", value_parser = parse::memory)]
     memory: Option<u32>,
-    /// Disk size, e.g. 20G. Default: the image size. With an ISO image, creates an empty disk.
+    /// Disk size, e.g. 20G. Default: the image size, and at least 10G for an image from the catalog. With an
+    /// ISO image, creates an empty disk.
     #[arg(long, value_name = "SIZE", value_parser = parse::disk)]
     disk: Option<u64>,
 }
@@ -234,7 +235,12 @@ pub(super) async fn launch(
         catalog::fetch_if_missing(image, session).await?;
     }
     let requested_name = request.name.clone();
-    let pending = check_response(create(request, session).await, || match requested_name.as_str() {
+    let source = request.source.clone();
+    let result = match (create(request, session).await, source) {
+        (Err(status), Some(Source::Image(image))) => Err(catalog::suggest(status, &image, session).await),
+        (result, _) => result,
+    };
+    let pending = check_response(result, || match requested_name.as_str() {
         "" => "the instance was not created".to_owned(),
         name => format!("instance {name} was not created"),
     })?;
@@ -255,6 +261,10 @@ pub(super) async fn request_with_default_key(
         && !matches!(request.source, Some(Source::Volume(_)));
     if needs_key && let Some(networks) = networks {
         request.public_key = ssh::default_key(&networks).await.unwrap_or_default();
+    }
+    let has_keys = !request.public_key.is_empty() || !request.key_pairs.is_empty();
+    if has_keys && text_file::omits_default_user(&request.user_data) {
+        remark("warning: the SSH keys will reach no user, because `users` in the user data lacks `default`");
     }
     Ok(request)
 }

@@ -28,6 +28,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// ssh runs this command in a shell, so the values are passed as environment variables.
 const PROXY_COMMAND: &str =
     r#"ProxyCommand="$TUNNEL_PROGRAM" net connect --project "$TUNNEL_PROJECT" "$TUNNEL_PORT" %p"#;
+/// The name that cloud-init suggests if it has created no default user.
+const NO_USER: &str = "NONE";
 const NO_OPENSSH: &str = "OpenSSH cannot be started; install its client, such as the package openssh-client";
 
 /// Arguments of `photon vm ssh`.
@@ -147,7 +149,7 @@ pub(super) async fn run(
         ssh.args(["-p", &login.port.to_string(), "-l", user, &format!("photon-{}", instance.id)]);
         ssh
     };
-    let user = if user.is_empty() { default_user(ssh("root"))? } else { user.to_owned() };
+    let user = if user.is_empty() { default_user(ssh("root"), name)? } else { user.to_owned() };
     Err(ssh(&user).args(&login.arguments).exec()).context(NO_OPENSSH)
 }
 
@@ -158,7 +160,7 @@ fn quote_option_path(path: &Path) -> String {
 
 /// Detects the guest's default user. cloud-init rejects a root login with a message that names the user it
 /// created.
-fn default_user(mut root_login: Command) -> Result<String> {
+fn default_user(mut root_login: Command, instance: &str) -> Result<String> {
     root_login
         .args(["-o", "BatchMode=yes", "true"])
         .stdin(Stdio::null())
@@ -170,6 +172,13 @@ fn default_user(mut root_login: Command) -> Result<String> {
     // cloud-init's command sleeps for ten seconds after printing the message.
     probe.kill()?;
     probe.wait()?;
+    if user.as_deref() == Some(NO_USER) {
+        let message = format!(
+            "instance {instance} has no default user, because `users` in its user data lacks `default`, so the \
+             keys of its launch reached no user; name a user that has a key in the user data: USER@{instance}"
+        );
+        return Err(Misuse(message).into());
+    }
     Ok(user.unwrap_or_else(|| "root".to_owned()))
 }
 
@@ -190,5 +199,17 @@ mod tests {
         assert_eq!(suggested_user(&line("cloud-user")).unwrap(), "cloud-user");
         assert_eq!(suggested_user(&line("$(id)")), None);
         assert_eq!(suggested_user("Welcome"), None);
+    }
+
+    #[test]
+    fn missing_default_user_is_explained() {
+        let detect = |user: &str| {
+            let mut login = Command::new("sh");
+            login.args(["-c", &format!(r#"echo 'Please login as the user "{user}" rather than root.'"#)]);
+            default_user(login, "web")
+        };
+
+        assert_eq!(detect("debian").unwrap(), "debian");
+        assert!(detect("NONE").unwrap_err().to_string().ends_with("USER@web"));
     }
 }

@@ -43,6 +43,21 @@ pub(crate) fn normalize_user_data(data: Vec<u8>) -> (Vec<u8>, bool) {
     (text.into_bytes(), KNOWN_PREFIXES.iter().any(|prefix| start.starts_with(prefix)))
 }
 
+/// Whether a cloud-config replaces the image's default user, who alone receives the instance's SSH keys. This
+/// reads the usual forms of `users`, not all of YAML.
+pub(super) fn omits_default_user(user_data: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(user_data);
+    // The key `user` defines another default user.
+    if !text.trim_start().starts_with("#cloud-config") || text.lines().any(|line| line.starts_with("user:")) {
+        return false;
+    }
+    let Some((_, rest)) = text.split_once("\nusers:") else { return false };
+    let lines = rest.lines().map(|line| line.split('#').next().unwrap_or_default());
+    let value = lines.take_while(|line| !line.starts_with(char::is_alphabetic));
+    let mut words = value.flat_map(|line| line.split([' ', '\t', ',', ':', '[', ']', '{', '}', '"', '\'']));
+    !words.any(|word| word == "default")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -56,5 +71,25 @@ mod tests {
         }
         assert_eq!(normalize_user_data("packages: [a]".into()), ("packages: [a]".into(), false));
         assert_eq!(normalize_user_data(vec![0x1f, 0x8b, 0xff]), (vec![0x1f, 0x8b, 0xff], true));
+    }
+
+    #[test]
+    fn users_without_default_are_detected() {
+        for (config, expected) in [
+            ("users:\n  - name: ada", true),
+            ("users:\r\n- name: ada # not default\r\ntimezone: default", true),
+            ("users: []", true),
+            ("users:\n  - name: ada\n\n# Keep Debian's.\n  - default", false),
+            ("users: [\"default\", ada]", false),
+            ("user: ada\nusers: [bob]", false),
+            ("chpasswd:\n  users:\n    - name: ada", false),
+        ] {
+            assert_eq!(
+                omits_default_user(format!("#cloud-config\n{config}").as_bytes()),
+                expected,
+                "{config}"
+            );
+        }
+        assert!(!omits_default_user(b"#!/bin/sh\nusers: none"));
     }
 }

@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{
     Api, Caller,
     concurrency::CallKind,
-    peers::{PeerCredentials, Route},
+    peers::{Peer, PeerCredentials, Route},
 };
 use crate::{
     editor::{EditError, Stored},
@@ -167,10 +167,22 @@ impl Consoles for Api {
                 let project = stored.project;
                 let instance = stored.id.to_string();
                 let request = peer.request(RunProgramRequest { project, instance, ..request });
-                peer.consoles.run_program(request).await.map_err(|status| peer.map_error(&status))
+                peer.consoles.run_program(request).await.map_err(|status| forwarding_error(&peer, &status))
             }
         }
     }
+}
+
+/// Converts the error of a forwarded program. A broken connection must not become `UNAVAILABLE`, which clients retry.
+fn forwarding_error(peer: &Peer, status: &Status) -> Status {
+    let error = peer.map_error(status);
+    if photon_dial::is_local(status) && !photon_dial::was_not_sent(status) {
+        return Status::unknown(format!(
+            "the program may have run, or may still be running: {}",
+            error.message()
+        ));
+    }
+    error
 }
 
 fn parse_program(request: &RunProgramRequest) -> Result<Program, InvalidField> {
@@ -235,5 +247,55 @@ async fn forward_input(
         }
         let Some(next) = input.message().await? else { return Ok(()) };
         data = next.data;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+    use tonic::Code;
+
+    use super::*;
+    use crate::api::Peers;
+
+    async fn forward_to(address: std::net::SocketAddr) -> Status {
+        let credentials = PeerCredentials::from_request(&Request::new(()));
+        let mut peer = Peers::default().connect("host-2", &format!("http://{address}"), credentials).unwrap();
+        let status = peer.consoles.run_program(RunProgramRequest::default()).await.unwrap_err();
+        forwarding_error(&peer, &status)
+    }
+
+    #[tokio::test]
+    async fn broken_connection_to_the_node_is_an_unknown_outcome() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let node = async {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            // An empty HTTP/2 SETTINGS frame.
+            socket.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
+            // The preface has 24 bytes. Close the connection after the HEADERS frame of the call.
+            socket.read_exact(&mut [0; 24]).await.unwrap();
+            let mut header = [0; 9];
+            while header[3] != 1 {
+                socket.read_exact(&mut header).await.unwrap();
+                let mut payload = vec![0; u16::from_be_bytes([header[1], header[2]]).into()];
+                socket.read_exact(&mut payload).await.unwrap();
+            }
+        };
+
+        let (status, ()) = tokio::join!(forward_to(address), node);
+
+        assert_eq!(status.code(), Code::Unknown, "{status}");
+    }
+
+    #[tokio::test]
+    async fn unreachable_node_is_unavailable() {
+        // A bound socket that does not listen refuses connections.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+
+        let status = forward_to(socket.local_addr().unwrap()).await;
+
+        assert_eq!(status.code(), Code::Unavailable, "{status}");
     }
 }

@@ -82,7 +82,12 @@ impl From<ImageError> for Status {
 
 impl From<HypervisorError> for Status {
     fn from(error: HypervisorError) -> Self {
-        let code = if error.is_permanent() { Code::FailedPrecondition } else { Code::Unavailable };
+        let code = match error {
+            // Clients retry `UNAVAILABLE`, and the CLI of 0.4.0 also some `FAILED_PRECONDITION`.
+            HypervisorError::OutcomeUnknown(_) => Code::Unknown,
+            _ if error.is_permanent() => Code::FailedPrecondition,
+            _ => Code::Unavailable,
+        };
         let detail = match error {
             HypervisorError::NoAgent => ErrorDetail::default().with_reason(Reason::AgentNotResponding),
             _ => ErrorDetail::default(),

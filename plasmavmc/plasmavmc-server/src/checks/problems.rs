@@ -7,7 +7,7 @@ use photon_runtime::advice::FixKind;
 use super::{ports::Ports, records::name_or_id};
 use crate::{
     metadata::records::{GuestRecord, GuestState, InstanceRecord, NicRecord, Power},
-    reconciler::{IO_ERROR, RESTARTED},
+    reconciler::{IO_ERROR, KILLED_AFTER_HANG, RESTARTED},
 };
 
 /// How long a crash is reported after the restart.
@@ -74,7 +74,9 @@ pub(super) fn crash(
     let cause = report.reason.strip_prefix(RESTARTED)?;
     let name = name_or_id(&instance.record.name, instance.id);
     let message = format!("instance {name} crashed and was restarted{cause}");
-    let fix = format!("look for a lack of memory on node {}: photon vm show {name}", instance.record.machine);
+    let suspect =
+        if cause.contains(KILLED_AFTER_HANG) { "a stalled drive or an overload" } else { "a lack of memory" };
+    let fix = format!("look for {suspect} on node {}: photon vm show {name}", instance.record.machine);
     let is_recent = now_unix_ms.abs_diff(report.since_unix_ms) < CRASH_AGE_MAX_MS;
     is_recent.then(|| ResourceProblem::new("instance-crash", &instance.project, &name, message, fix))
 }

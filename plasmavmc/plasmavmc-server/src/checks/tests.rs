@@ -20,7 +20,7 @@ use crate::{
         VolumeRecord,
     },
     plan::examples,
-    reconciler::{IO_ERROR, RESTARTED},
+    reconciler::{IO_ERROR, KILLED_AFTER_HANG, RESTARTED},
 };
 
 const INSTANCE: Uuid = Uuid::from_u128(1);
@@ -273,6 +273,18 @@ fn crash_is_reported_for_an_hour() {
     assert_eq!(problem.message, "instance web crashed and was restarted: it was killed");
     assert_eq!(problems::crash(&instance, &restarted, 3_600_000), None);
     assert_eq!(problems::crash(&instance, &report(GuestState::Running, ""), 0), None);
+}
+
+#[test]
+fn advice_after_a_hang_is_not_about_memory() {
+    let instance = stored(INSTANCE, examples::instance(&[], &[]));
+    for (cause, expected) in [("it was killed", "a lack of memory"), (KILLED_AFTER_HANG, "a stalled drive")] {
+        let restarted = report(GuestState::Running, &format!("{RESTARTED}: {cause}"));
+
+        let problem = format!("{:?}", problems::crash(&instance, &restarted, 0).unwrap());
+
+        assert!(problem.contains(&format!("look for {expected}")), "{problem}");
+    }
 }
 
 #[test]

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata_store::Version;
+use photon_projects::SYSTEM_PROJECT;
 use plasmavmc_proto::v1::{CreateInstanceRequest, create_instance_request::Source};
 use uuid::Uuid;
 
-use super::{EditError, transaction::Transaction};
+use super::{EditError, read::owning_project, transaction::Transaction};
 use crate::{
     backups::{Manifest, restored_volume_id},
     metadata::{
@@ -17,6 +18,9 @@ use crate::{
     quota::{Quota, gib},
     spec::{self, InvalidField, quoted},
 };
+
+/// The default boot disk of an instance from the catalog, whose images leave almost no free space.
+const CATALOG_DISK_BYTES: u64 = 10 << 30;
 
 /// The disks of a new instance.
 #[derive(Debug, Default)]
@@ -73,6 +77,23 @@ pub(super) fn node_mismatch(volume: Uuid, node: &str, other: &str) -> EditError 
 }
 
 impl Transaction<'_, '_> {
+    /// Returns the requested size of the boot disk, or the catalog's default. 0 selects the image's size.
+    async fn requested_disk_bytes(
+        &self,
+        request: &CreateInstanceRequest,
+        image: Option<&(Uuid, ImageRecord)>,
+    ) -> Result<u64, EditError> {
+        // A template's guest has already seen its disk, and an ISO image or a kernel has none.
+        let uses_default = request.disk_bytes == 0 && matches!(request.source, Some(Source::Image(_)));
+        let has_disk = |image: &ImageRecord| image.disk_bytes > 0 && image.format != Format::Iso;
+        let Some((id, image)) = image.filter(|(_, image)| uses_default && has_disk(image)) else {
+            return Ok(request.disk_bytes);
+        };
+        let owner = owning_project(self.records.store(), *id).await?;
+        let is_from_catalog = owner.as_deref() == Some(SYSTEM_PROJECT);
+        Ok(if is_from_catalog { image.disk_bytes.max(CATALOG_DISK_BYTES) } else { 0 })
+    }
+
     /// Assembles a new instance's disks: creates volumes from its image or backup, and attaches existing
     /// ones.
     pub(super) async fn prepare_disks(
@@ -85,7 +106,8 @@ impl Transaction<'_, '_> {
     ) -> Result<Disks, EditError> {
         let mut disks = Disks { pool: spec::validate_pool(&request.pool)?, ..Disks::default() };
         self.check_pool(&disks.pool).await?;
-        if let Some(size_bytes) = spec::boot_disk_size(request.disk_bytes, image.map(|(_, record)| record))? {
+        let disk_bytes = self.requested_disk_bytes(request, image).await?;
+        if let Some(size_bytes) = spec::boot_disk_size(disk_bytes, image.map(|(_, record)| record))? {
             let image = image.filter(|(_, record)| record.format != Format::Iso).map(|(id, _)| *id);
             let volume = VolumeRecord {
                 size_bytes,

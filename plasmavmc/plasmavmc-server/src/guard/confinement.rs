@@ -47,8 +47,8 @@ const DEVICES: [&str; 5] = ["/dev/null", "/dev/zero", "/dev/random", "/dev/urand
 const OLD_ROOT: &str = "/old";
 
 /// System calls that no confined program needs. They fail with `ENOSYS`, so glibc falls back from `clone3`, whose
-/// flags a filter cannot read.
-const DENIED_CALLS: [i64; 27] = [
+/// flags a filter cannot read, and QEMU from `io_uring`, whose operations bypass the filter.
+const DENIED_CALLS: [i64; 30] = [
     libc::SYS_add_key,
     libc::SYS_bpf,
     libc::SYS_chroot,
@@ -58,6 +58,9 @@ const DENIED_CALLS: [i64; 27] = [
     libc::SYS_fsmount,
     libc::SYS_fsopen,
     libc::SYS_init_module,
+    libc::SYS_io_uring_enter,
+    libc::SYS_io_uring_register,
+    libc::SYS_io_uring_setup,
     libc::SYS_kexec_file_load,
     libc::SYS_kexec_load,
     libc::SYS_keyctl,
@@ -250,4 +253,25 @@ fn filter() -> Result<BpfProgram, seccompiler::BackendError> {
     let denial = SeccompAction::Errno(libc::ENOSYS.unsigned_abs());
     let architecture = TargetArch::try_from(env::consts::ARCH)?;
     SeccompFilter::new(rules, SeccompAction::Allow, denial, architecture)?.try_into()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn io_uring_is_denied() {
+        // A filter applies only to the thread that installs it.
+        let confined = thread::spawn(|| {
+            seccompiler::apply_filter(&filter().unwrap()).unwrap();
+            [libc::SYS_io_uring_setup, libc::SYS_io_uring_enter, libc::SYS_io_uring_register].map(|call| {
+                // SAFETY: the arguments name no descriptor and no memory, so each call fails.
+                Errno::result(unsafe { libc::syscall(call, -1_i64, 0_i64, 0_i64, 0_i64, 0_i64, 0_i64) })
+            })
+        });
+
+        assert_eq!(confined.join().unwrap(), [Err(Errno::ENOSYS); 3]);
+    }
 }

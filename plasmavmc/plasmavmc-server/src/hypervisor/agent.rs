@@ -2,13 +2,24 @@
 //!
 //! The agent's replies can be late, missing or meant for an earlier request. Each command therefore uses a
 //! new connection, which starts with a `guest-sync` handshake.
+//!
+//! A program may have started as soon as `guest-exec` is being sent. Every later failure is
+//! [`HypervisorError::OutcomeUnknown`], after which no caller may run the program again.
+
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use photon_runtime::errors::chain;
 use qapi_spec::Command;
 use time::OffsetDateTime;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    net::UnixStream,
+    sync::MutexGuard,
+    time::{Instant, sleep, timeout},
+};
 use tracing::warn;
 
 use super::{
@@ -26,6 +37,8 @@ use super::{
 
 /// The timeout of one agent command. The agent stays responsive while programs run.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(15);
+/// Extra time for each MiB of a program's input. An emulated guest needs about two seconds.
+const INPUT_TIMEOUT_PER_MIB: Duration = Duration::from_secs(5);
 const CLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The initial and maximum interval between polls for a program's exit.
 const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
@@ -54,30 +67,9 @@ pub(crate) struct ProgramOutput {
 }
 
 impl Guest {
-    /// Runs a program in the guest and waits for it to exit.
+    /// Runs a program in the guest, at most once, and waits for it to exit.
     pub(crate) async fn run(&self, program: &Program) -> Result<ProgramOutput, HypervisorError> {
-        let start = Instant::now();
-        let mut interval = POLL_INTERVAL.0;
-        let mut argv = program.argv.iter().cloned();
-        let input = &program.input;
-        let exec = self.call_agent(GuestExec {
-            path: argv.next().unwrap_or_default(),
-            arg: argv.collect(),
-            input_data: input.clone(),
-            capture_output: true,
-        });
-        let pid = exec.await?.pid;
-        loop {
-            let status = self.call_agent(GuestExecStatus { pid }).await?;
-            if status.exited {
-                return Ok(to_program_output(status));
-            }
-            if start.elapsed() >= program.timeout {
-                return Err(HypervisorError::ProgramTimeout(program.timeout));
-            }
-            sleep(interval).await;
-            interval = (interval * 2).min(POLL_INTERVAL.1);
-        }
+        run_program(|| self.connect_agent(), program).await
     }
 
     /// Flushes and freezes the guest's file systems, if it has an agent.
@@ -85,6 +77,7 @@ impl Guest {
         if self.activity().await? == Activity::Running && self.call_agent(GuestPing {}).await.is_ok() {
             self.dir().set_mark(FROZEN, true)?;
             if let Err(error) = self.call_agent(GuestFsfreezeFreeze {}).await {
+                let error = chain(&error);
                 warn!(guest = ?self.dir(), %error, "cannot freeze file systems; the copy is crash-consistent");
             }
         }
@@ -109,40 +102,111 @@ impl Guest {
         let time = i64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos()).ok();
         match timeout(CLOCK_TIMEOUT, self.call_agent(GuestSetTime { time })).await {
             Ok(Ok(_) | Err(HypervisorError::NoAgent)) => {}
-            Ok(Err(error)) => warn!(guest = ?self.dir(), %error, "cannot set the guest's clock"),
+            Ok(Err(error)) if is_hardware_clock_error(&error) => {}
+            Ok(Err(error)) => {
+                warn!(guest = ?self.dir(), error = %chain(&error), "cannot set the guest's clock")
+            }
             Err(_elapsed) => warn!(guest = ?self.dir(), "the guest agent did not confirm the new time"),
         }
     }
 
     async fn call_agent<C: Command>(&self, command: C) -> Result<C::Ok, HypervisorError> {
-        let _guard = self.lock_agent().await;
+        self.connect_agent().await?.call(command, AGENT_TIMEOUT).await
+    }
+
+    async fn connect_agent(&self) -> Result<Connection<'_>, HypervisorError> {
+        let guard = self.lock_agent().await;
         // QEMU reports whether the guest has opened its end of the channel.
         let chardevs = self.monitor().execute(QueryChardev {}).await?;
         if !chardevs.iter().any(|chardev| chardev.label == AGENT && chardev.frontend_open) {
             return Err(HypervisorError::NoAgent);
         }
-        let request = async {
-            let mut wire = LineSocket::new(self.dir().connect(AGENT).await?, LINE_BYTES_MAX);
-            exchange(&mut wire, command, rand::random::<u32>().into()).await
-        };
-        timeout(AGENT_TIMEOUT, request).await.unwrap_or(Err(HypervisorError::NoAgent))
+        let socket = timeout(AGENT_TIMEOUT, self.dir().connect(AGENT)).await;
+        let socket = socket.map_err(|_elapsed| HypervisorError::NoAgent)??;
+        Connection::synchronize(socket, guard).await
     }
 }
 
-/// Synchronizes with the agent, then sends a command and reads its reply.
-async fn exchange<C: Command>(
-    wire: &mut LineSocket,
-    command: C,
-    sync_id: i64,
-) -> Result<C::Ok, HypervisorError> {
-    wire.send(&wire::encode_command(GuestSync { id: sync_id })?, None).await?;
-    // Skip stale replies, and errors caused by earlier, partly sent commands.
-    while !matches!(wire::decode_reply::<GuestSync>(&wire.read_line().await?), Ok(Ok(reply)) if reply == sync_id)
-    {
+/// A connection for one command, to an agent that has just answered.
+struct Connection<'a> {
+    wire: LineSocket,
+    _guard: MutexGuard<'a, ()>,
+}
+
+impl<'a> Connection<'a> {
+    async fn synchronize(socket: UnixStream, guard: MutexGuard<'a, ()>) -> Result<Self, HypervisorError> {
+        let mut wire = LineSocket::new(socket, LINE_BYTES_MAX);
+        let id = i64::from(rand::random::<u32>());
+        let handshake = async {
+            wire.send(&wire::encode_command(GuestSync { id })?, None).await?;
+            // Skip stale replies, and errors caused by earlier, partly sent commands.
+            loop {
+                let reply = wire::decode_reply::<GuestSync>(&wire.read_line().await?);
+                if matches!(reply, Ok(Ok(reply)) if reply == id) {
+                    return Ok(());
+                }
+            }
+        };
+        timeout(AGENT_TIMEOUT, handshake).await.unwrap_or(Err(HypervisorError::NoAgent))?;
+        Ok(Self { wire, _guard: guard })
     }
-    wire.send(&wire::encode_command(command)?, None).await?;
-    wire::decode_reply::<C>(&wire.read_line().await?)?
-        .map_err(|error| HypervisorError::AgentCommandFailed(C::NAME, error))
+
+    async fn call<C: Command>(mut self, command: C, time_limit: Duration) -> Result<C::Ok, HypervisorError> {
+        let exchange = async {
+            self.wire.send(&wire::encode_command(command)?, None).await?;
+            let reply = wire::decode_reply::<C>(&self.wire.read_line().await?)?;
+            reply.map_err(|error| HypervisorError::AgentCommandFailed(C::NAME, error))
+        };
+        timeout(time_limit, exchange).await.unwrap_or(Err(HypervisorError::NoAgent))
+    }
+}
+
+async fn run_program<'a, F>(
+    connect: impl Fn() -> F,
+    program: &Program,
+) -> Result<ProgramOutput, HypervisorError>
+where
+    F: Future<Output = Result<Connection<'a>, HypervisorError>>,
+{
+    let start = Instant::now();
+    let mut argv = program.argv.iter().cloned();
+    let command = GuestExec {
+        path: argv.next().unwrap_or_default(),
+        arg: argv.collect(),
+        input_data: program.input.clone(),
+        capture_output: true,
+    };
+    let input_mib = u32::try_from(program.input.len() >> 20).unwrap_or(u32::MAX);
+    let time_limit = AGENT_TIMEOUT + INPUT_TIMEOUT_PER_MIB * input_mib;
+    let pid = match connect().await?.call(command, time_limit).await {
+        Ok(process) => process.pid,
+        Err(refusal @ HypervisorError::AgentCommandFailed(..)) => return Err(refusal),
+        Err(cause) => return Err(unknown_outcome(cause)),
+    };
+    let mut interval = POLL_INTERVAL.0;
+    loop {
+        let connection = connect().await.map_err(unknown_outcome)?;
+        let status =
+            connection.call(GuestExecStatus { pid }, AGENT_TIMEOUT).await.map_err(unknown_outcome)?;
+        if status.exited {
+            return Ok(to_program_output(status));
+        }
+        if start.elapsed() >= program.timeout {
+            return Err(unknown_outcome(HypervisorError::ProgramTimeout(program.timeout)));
+        }
+        sleep(interval).await;
+        interval = (interval * 2).min(POLL_INTERVAL.1);
+    }
+}
+
+fn unknown_outcome(cause: HypervisorError) -> HypervisorError {
+    let cause = if matches!(cause, HypervisorError::NoAgent) { HypervisorError::AgentLost } else { cause };
+    HypervisorError::OutcomeUnknown(Box::new(cause))
+}
+
+/// Whether the agent has set the system clock, and only `hwclock` has failed. Debian 13 does not install it.
+fn is_hardware_clock_error(error: &HypervisorError) -> bool {
+    matches!(error, HypervisorError::AgentCommandFailed(_, error) if error.desc.contains("set hardware clock"))
 }
 
 fn to_program_output(status: ProcessStatus) -> ProgramOutput {
@@ -153,46 +217,5 @@ fn to_program_output(status: ProcessStatus) -> ProgramOutput {
         output: status.out_data.into(),
         error_output: status.err_data.into(),
         is_truncated,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::{io::AsyncWriteExt as _, net::UnixStream};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn stale_replies_are_skipped() {
-        let (client, mut agent) = UnixStream::pair().unwrap();
-        let reply =
-            b"{\"return\": {\"pid\": 1}}\n{\"return\": 77}\n{\"return\": 78}\n{\"return\": {\"pid\": 9}}\n";
-        agent.write_all(reply).await.unwrap();
-        let run = GuestExec {
-            path: "true".to_owned(),
-            arg: Vec::new(),
-            input_data: Vec::new(),
-            capture_output: false,
-        };
-        let mut wire = LineSocket::new(client, LINE_BYTES_MAX);
-        assert_eq!(exchange(&mut wire, run, 78).await.unwrap().pid, 9);
-    }
-
-    #[test]
-    fn exit_code_follows_shell_convention() {
-        for (reply, expected) in [
-            (
-                r#"{"exited": true, "exitcode": 3, "out-data": "aGFsbG8K", "out-truncated": true}"#,
-                (3, "hallo\n", true),
-            ),
-            (r#"{"exited": true, "signal": 9, "out-truncated": false}"#, (137, "", false)),
-        ] {
-            let ProgramOutput { exit_code, output, is_truncated, .. } =
-                to_program_output(serde_json::from_str(reply).unwrap());
-            assert_eq!(
-                (exit_code, output.as_ref(), is_truncated),
-                (expected.0, expected.1.as_bytes(), expected.2)
-            );
-        }
     }
 }

@@ -62,6 +62,8 @@ pub(super) struct Files {
     pub(super) exits_on_panic: bool,
     pub(super) uses_io_thread: bool,
     pub(super) offers_sata_trim: bool,
+    /// Whether guests see an AMD CPU, whatever their model.
+    pub(super) has_amd_cpu: bool,
 }
 
 #[derive(Debug, Default)]
@@ -84,7 +86,11 @@ pub(super) fn arguments(record: &Record, accelerator: &Accelerator, files: &File
         format!("{machine_type},{DISABLED_FEATURES},{}{backend}", peripherals::machine_options(spec)),
     );
     args.add("-accel", accelerator.option(spec.memory_mib));
-    args.add("-cpu", peripherals::cpu(spec, accelerator) + windows::cpu_options(spec, accelerator));
+    let address_bits = peripherals::address_bits(spec, accelerator, files.has_amd_cpu);
+    args.add(
+        "-cpu",
+        peripherals::cpu(spec, accelerator) + address_bits + windows::cpu_options(spec, accelerator),
+    );
     args.add("-smp", format!("cpus={}", spec.cpus));
     args.add("-m", format!("size={}M", spec.memory_mib));
     args.add("-display", "none");
@@ -278,6 +284,7 @@ mod tests {
             exits_on_panic: false,
             uses_io_thread: false,
             offers_sata_trim: false,
+            has_amd_cpu: false,
             monitor: 10,
             console: 11,
             agent: 12,

@@ -60,6 +60,11 @@ pub(crate) enum HypervisorError {
     AgentCommandFailed(&'static str, #[source] qapi_spec::Error),
     #[error("the program is still running after {} s", .0.as_secs())]
     ProgramTimeout(Duration),
+    #[error("the guest agent has stopped responding")]
+    AgentLost,
+    /// A failure after a program was sent to the guest agent.
+    #[error("the program may have run, or may still be running")]
+    OutcomeUnknown(#[source] Box<Self>),
     #[error(
         "the guest was started without a screen and a CD drive; `photon vm update NAME --cpu-model auto` adds them at its next start"
     )]
@@ -76,6 +81,7 @@ impl HypervisorError {
         match self {
             Self::Start(message) => is_permanent_message(message),
             Self::CommandFailed(_, error) => is_permanent_message(&error.desc),
+            Self::OutcomeUnknown(cause) => cause.is_permanent(),
             Self::NoFreeSlot
             | Self::Headless
             | Self::Migration(_)
@@ -85,6 +91,7 @@ impl HypervisorError {
             | Self::AgentCommandFailed(..)
             | Self::ProgramTimeout(_) => true,
             Self::AlreadyRunning
+            | Self::AgentLost
             | Self::MayRunElsewhere
             | Self::Exited
             | Self::MonitorTimeout(_)

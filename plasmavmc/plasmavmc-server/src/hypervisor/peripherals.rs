@@ -20,6 +20,10 @@ pub(super) const CDROM: &str = "cdrom";
 /// The ring buffer with the last messages of the BIOS.
 pub(super) const BIOS_LOG: &str = "bios";
 const FIRST_E1000_SLOT: usize = 0x10;
+/// The most memory that QEMU's default of 40 address bits can hold, next to 34 GiB of PCI holes.
+const MEMORY_MIB_MAX_40_BITS: u32 = 990 << 10;
+/// AMD reserves the last 12 GiB below 1 TiB. QEMU moves a larger guest's memory above that range.
+const MEMORY_MIB_MAX_40_BITS_AMD: u32 = 978 << 10;
 
 pub(super) fn machine_options(spec: &GuestSpec) -> String {
     let Some(hardware) = &spec.hardware else { return "sata=off,smm=off".to_owned() };
@@ -38,6 +42,15 @@ pub(super) fn cpu(spec: &GuestSpec, accelerator: &Accelerator) -> String {
     let features: String = hardware.cpu_features.iter().map(|name| format!(",{name}=on")).collect();
     // A guest can boot with fewer features, but must not lose one while it runs.
     format!("{model}{features}{}", if spec.migration.is_some() { ",enforce=on" } else { "" })
+}
+
+/// Returns the CPU option for a guest that QEMU would refuse with 40 address bits. Any other guest keeps that
+/// default, so no running guest sees a change when it migrates between releases.
+pub(super) fn address_bits(spec: &GuestSpec, accelerator: &Accelerator, has_amd_cpu: bool) -> &'static str {
+    let model = spec.hardware.as_ref().and_then(|hardware| hardware.cpu_model.as_deref());
+    let has_host_bits = model == Some(HOST_CPU) && accelerator.name == "kvm";
+    let memory_mib_max = if has_amd_cpu { MEMORY_MIB_MAX_40_BITS_AMD } else { MEMORY_MIB_MAX_40_BITS };
+    if spec.memory_mib > memory_mib_max && !has_host_bits { ",phys-bits=42" } else { "" }
 }
 
 /// Whether SATA disks can offer TRIM. QEMU 7.2 deadlocks if it drains a disk during a TRIM of several ranges, as
@@ -112,6 +125,23 @@ impl CommandLine {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::hypervisor::examples;
+
+    #[test]
+    fn only_guests_too_large_for_40_bits_get_more() {
+        let kvm = Accelerator { name: "kvm", ..Accelerator::emulated("") };
+        for (memory_mib, has_amd_cpu, model, expected) in [
+            (990 << 10, false, None, ""),
+            ((990 << 10) + 1, false, None, ",phys-bits=42"),
+            (978 << 10, true, None, ""),
+            ((978 << 10) + 1, true, None, ",phys-bits=42"),
+            (1 << 20, false, Some(HOST_CPU), ""),
+        ] {
+            let hardware = Some(Hardware { cpu_model: model.map(str::to_owned), ..Hardware::default() });
+            let spec = GuestSpec { memory_mib, hardware, ..examples::guest_spec() };
+            assert_eq!(address_bits(&spec, &kvm, has_amd_cpu), expected, "{memory_mib}");
+        }
+    }
 
     #[test]
     fn sata_disks_offer_trim_only_on_a_fixed_qemu() {

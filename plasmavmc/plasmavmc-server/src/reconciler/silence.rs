@@ -29,7 +29,8 @@ const RESTART_AFTER: Duration = Duration::from_secs(120);
 
 const HUNG: &str = "its QEMU does not answer; to restart it: photon vm restart NAME --now";
 const WAITS_FOR_STORAGE: &str = "its QEMU does not answer, and is busy with or waiting for its storage";
-const KILLED: &str = "QEMU did not answer for two minutes";
+/// The checks recognize a restart after a hang by this text.
+pub(crate) const KILLED: &str = "QEMU did not answer for two minutes";
 
 /// The state that the workers share with the checks.
 #[derive(Debug, Default)]

@@ -93,7 +93,7 @@ pub(super) fn generate(photon: &Path, tree: &Tree, version: &str) -> Result<Cont
          Installed-Size: {}\n\
          Depends: {}, passwd\n\
          Recommends: bzip2, curl, iproute2, nftables, openssh-client, ovmf, qemu-system-x86, qemu-utils, swtpm, \
-         wireguard-go, wireguard-tools\n\
+         wireguard-go, wireguard-tools, xz-utils, zstd\n\
          Section: admin\n\
          Priority: optional\n\
          Description: private cloud in one program\n \

@@ -1,6 +1,7 @@
 //! Instances and their network interfaces.
 
 use anyhow::{Error, Result};
+use photon_projects::SYSTEM_PROJECT;
 use photon_records::declarations::digest;
 use serde_json::{Value, json};
 
@@ -18,6 +19,9 @@ use crate::{
     },
     vm,
 };
+
+/// PlasmaVMC's smallest default boot disk for an image from the catalog.
+const CATALOG_DISK_BYTES: u64 = 10 << 30;
 
 pub(in crate::project_file) static INSTANCE: Kind = Kind {
     spec: "",
@@ -160,7 +164,10 @@ fn complete(row: &mut Value, listing: &Listing) {
     row["ports"] = actual.into();
     row["extra"] = extra;
 
-    row["defaults"]["disk"] = image["disk_bytes"].as_u64().map(syntax::size).into();
+    let is_from_catalog = image["project_id"] == SYSTEM_PROJECT && source(&note(row, "image")).0 == "image";
+    let disk_bytes_min = if is_from_catalog && image["format"] != "iso" { CATALOG_DISK_BYTES } else { 0 };
+    let disk_bytes = image["disk_bytes"].as_u64().map(|bytes| bytes.max(disk_bytes_min));
+    row["defaults"]["disk"] = disk_bytes.map(syntax::size).into();
     if image["format"] == "iso" {
         row["defaults"]["cdrom"] = image["name"].clone();
     }

@@ -19,9 +19,8 @@ use crate::{
 };
 
 /// Attributes that are the same for all instances: name, request parameter and value.
-const FIXED_ATTRIBUTES: [(&str, &str, &str); 5] = [
+const FIXED_ATTRIBUTES: [(&str, &str, &str); 4] = [
     ("disableApiStop", "DisableApiStop.Value", "false"),
-    ("disableApiTermination", "DisableApiTermination.Value", "false"),
     ("ebsOptimized", "EbsOptimized.Value", "false"),
     ("instanceInitiatedShutdownBehavior", "InstanceInitiatedShutdownBehavior.Value", "stop"),
     ("sourceDestCheck", "SourceDestCheck.Value", "true"),
@@ -47,10 +46,11 @@ pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
         (_, Some((.., value))) => (*value).to_owned(),
         ("userData", _) => record.first_boot.user_data,
         ("instanceType", _) => types::name(record.cpus, record.memory_mib),
+        ("disableApiTermination", _) => record.lifecycle.deletion_protection.to_string(),
         ("rootDeviceName", _) => ROOT_DEVICE.to_owned(),
         _ => {
             let accepted = format!(
-                "userData, instanceType, rootDeviceName, {}",
+                "userData, instanceType, rootDeviceName, disableApiTermination, {}",
                 FIXED_ATTRIBUTES.map(|(name, ..)| name).join(", ")
             );
             return Err(call.form.invalid_value("Attribute", &attribute, &accepted));
@@ -69,6 +69,7 @@ pub(super) async fn modify(mut call: Call) -> Result<Xml, Fault> {
     let instance_type = call.form.take("InstanceType.Value");
     let size = instance_type.map(|name| types::size(&name)).transpose()?;
     let (cpus, memory_mib) = size.unzip();
+    let is_protected = call.form.optional_flag("DisableApiTermination.Value")?;
     let groups: Vec<_> = call
         .form
         .string_list("GroupId")?
@@ -77,9 +78,15 @@ pub(super) async fn modify(mut call: Call) -> Result<Xml, Fault> {
         .collect();
     call.validate_and_authorize(Action::Write)?;
     let Stored { id, record, .. } = find_instance(&call, &id_or_name, Action::Write).await?;
-    if cpus.is_some() {
-        let request =
-            UpdateInstanceRequest { instance: id.to_string(), cpus, memory_mib, ..Default::default() };
+    let deletion_protection = is_protected.filter(|value| *value != record.lifecycle.deletion_protection);
+    if cpus.is_some() || deletion_protection.is_some() {
+        let request = UpdateInstanceRequest {
+            instance: id.to_string(),
+            cpus,
+            memory_mib,
+            deletion_protection,
+            ..Default::default()
+        };
         call.api().update_instance(call.request(request)).await?;
     }
     if let Some(nic) = record.nics.first().filter(|_| !groups.is_empty()) {

@@ -71,9 +71,14 @@ impl Form {
     }
 
     pub(super) fn flag(&mut self, name: &str) -> Result<bool, Fault> {
+        Ok(self.optional_flag(name)?.unwrap_or_default())
+    }
+
+    pub(super) fn optional_flag(&mut self, name: &str) -> Result<Option<bool>, Fault> {
         match self.text(name).as_str() {
-            "" | "false" => Ok(false),
-            "true" => Ok(true),
+            "" => Ok(None),
+            "false" => Ok(Some(false)),
+            "true" => Ok(Some(true)),
             other => Err(self.invalid_value(name, other, "true or false")),
         }
     }

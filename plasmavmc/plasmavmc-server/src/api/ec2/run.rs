@@ -7,8 +7,8 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use photon_runtime::{Action, Principal};
 use plasmavmc_proto::v1::{
-    CreateInstanceRequest, DeleteInstanceRequest, Instance, State, UpdateVolumeRequest,
-    instances_server::Instances as _, volumes_server::Volumes as _,
+    CreateInstanceRequest, DeleteInstanceRequest, Instance, State, UpdateInstanceRequest,
+    UpdateVolumeRequest, instances_server::Instances as _, volumes_server::Volumes as _,
 };
 use sha2::{Digest as _, Sha256};
 use tonic::Status;
@@ -55,17 +55,37 @@ impl LaunchSpec {
                 }
             }
         }
-        if self.volume != UpdateVolumeRequest::default() {
-            for instance in &instances {
-                let Some(disk) = instance.volumes.first() else { continue };
-                let request = UpdateVolumeRequest { volume: disk.volume_id.clone(), ..self.volume.clone() };
-                if let Err(status) = api.update_volume(request_as(principal, request)).await {
-                    roll_back(api, principal, &instances).await;
-                    return Err(status.into());
-                }
-            }
+        if let Err(status) = self.configure(api, principal, &instances).await {
+            roll_back(api, principal, &instances).await;
+            return Err(status.into());
         }
         Ok(instances)
+    }
+
+    /// Applies the settings that are not part of the instances' creation.
+    async fn configure(
+        &self,
+        api: &Api,
+        principal: &Arc<Principal>,
+        instances: &[Instance],
+    ) -> Result<(), Status> {
+        if self.volume != UpdateVolumeRequest::default() {
+            for disk in instances.iter().filter_map(|instance| instance.volumes.first()) {
+                let request = UpdateVolumeRequest { volume: disk.volume_id.clone(), ..self.volume.clone() };
+                api.update_volume(request_as(principal, request)).await?;
+            }
+        }
+        if self.is_protected {
+            for Instance { id, .. } in instances {
+                let request = UpdateInstanceRequest {
+                    instance: id.clone(),
+                    deletion_protection: Some(true),
+                    ..Default::default()
+                };
+                api.update_instance(request_as(principal, request)).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Derives one instance's idempotency token from the request's client token.

@@ -1,7 +1,10 @@
 //! Tests of private and public images.
 
+use photon_projects::SYSTEM_PROJECT;
+use plasmavmc_proto::v1::CreateTemplateRequest;
+
 use super::*;
-use crate::metadata::records::ImageRecord;
+use crate::metadata::records::{ImageRecord, VolumeRecord};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_projects_see_only_public_images() {
@@ -61,5 +64,35 @@ async fn deleted_image_is_hidden_but_kept_while_in_use() {
         let projects = ["bank", "office", "shop"].map(keys::project);
         let expected = [keys::host("host-1")].into_iter().chain(projects).chain([keys::reserved("host-1")]);
         assert_eq!(remaining, expected.collect::<Vec<_>>());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_catalog_images_get_a_larger_default_disk() {
+    let cloud = Cloud::new(&[]).await;
+    cloud.register_node("host-1", Resources { cpus: 16, memory_mib: 16_384, disk_gib: 100 }).await;
+    let editor = cloud.editor();
+    for (project, name, size_gib) in
+        [(SYSTEM_PROJECT, "small:1", 2), (SYSTEM_PROJECT, "large:1", 12), ("office", "own:1", 2)]
+    {
+        let record = ImageRecord { is_public: true, disk_bytes: size_gib * GIB, ..image(name) };
+        edit(&editor, project, &CreateImage { id: Uuid::now_v7(), record }).await.unwrap();
+    }
+    let request =
+        CreateTemplateRequest { name: "web".to_owned(), image: "small:1".to_owned(), ..Default::default() };
+    edit(&editor, "shop", &CreateTemplate { request: &request }).await.unwrap();
+    let template = Some(Source::Template("web".to_owned()));
+
+    for (request, expected_gib) in [
+        (from_image("small:1"), 10),
+        (from_image("large:1"), 12),
+        (from_image("own:1"), 2),
+        (CreateInstanceRequest { disk_bytes: 3 * GIB, ..from_image("small:1") }, 3),
+        (CreateInstanceRequest { source: template, ..Default::default() }, 2),
+    ] {
+        let (_, record) = launch_ok(&editor, "shop", &request).await;
+        let disk: Stored<VolumeRecord> =
+            editor.get(Kind::Volume, "shop", record.disks[0].volume).await.unwrap();
+        assert_eq!(disk.record.size_bytes, expected_gib * GIB, "{:?}", request.source);
     }
 }

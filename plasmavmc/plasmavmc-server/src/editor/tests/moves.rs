@@ -103,7 +103,10 @@ async fn move_mode_follows_cpu_of_running_guest() {
     let cloud = Cloud::new(&[]).await;
     let host = HostRecord {
         capacity: Resources { cpus: 4, memory_mib: 4_096, disk_gib: 8 },
-        capabilities: Some(Capabilities::default()),
+        capabilities: Some(Capabilities {
+            cpu_models: [crate::hardware::BASE_CPU.to_owned()].into(),
+            ..Capabilities::default()
+        }),
         ..HostRecord::default()
     };
     let put = async |key, value| {

@@ -8,8 +8,10 @@ up
 photon image catalog update --mirror http://198.51.100.7/
 refused 'the catalog has debian:13, ' photon vm launch debian:99 web
 refused 'the checksum of ubuntu:24.04 cannot be downloaded' photon vm launch ubuntu:24.04 web
+refused 'the catalog has debian:13, debian:12;' photon vm launch debian web
 
 photon vm launch debian:13 web --memory 128M
+[[ $(of web '.volumes[0].size_bytes') == $((10 << 30)) ]]
 
 echo 'Another project gets the same image, but can neither delete it nor choose addresses.' >&2
 rm -r mirror/*
@@ -22,6 +24,16 @@ refused 'operator' as shop image catalog update --mirror http://198.51.100.7/oth
 as shop -o json image catalog list | jq -e 'length == 6 and all(.url == "")'
 
 eventually prints web photon vm ssh web -- hostname
+
+echo 'A program that has started is not run again, whether it times out or its agent restarts.' >&2
+refused 'did not run' photon vm exec web -- /missing
+refused 'outcome of sleep in instance web is unknown' photon vm exec web --timeout 1s -- sleep 30
+head -c 17M /dev/zero > large
+refused 'the input is too large' photon vm exec web --stdin -- true < large
+# shellcheck disable=SC2016 # The guest expands the variables.
+restart='echo once >> /runs; agent=$(tr "\0" " " < /proc/$PPID/cmdline); kill $PPID; sleep 2; $agent'
+refused 'outcome of sh in instance web is unknown' photon vm exec web -- sh -c "$restart"
+[[ $(photon vm exec web -- cat /runs) == once ]]
 
 echo 'QEMU has its own network and files.' >&2
 qemu=$(qemu_of web)

@@ -30,6 +30,8 @@ pub(super) struct LaunchSpec {
     pub(super) client_token: String,
     /// The tags and volume type to set on each boot disk.
     pub(super) volume: UpdateVolumeRequest,
+    /// Whether to turn on deletion protection. That is done last, because it prevents a rollback.
+    pub(super) is_protected: bool,
 }
 
 impl LaunchSpec {
@@ -52,6 +54,7 @@ impl LaunchSpec {
         Ok(Self {
             request: CreateInstanceRequest { tags, ..parse_request(form)? },
             volume,
+            is_protected: form.flag("DisableApiTermination")?,
             min_count,
             max_count,
             client_token,

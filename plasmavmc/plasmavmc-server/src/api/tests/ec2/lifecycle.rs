@@ -163,3 +163,26 @@ async fn private_key_is_returned_only_once() {
     );
     fixture.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn termination_attribute_is_deletion_protection() {
+    let fixture = Ec2Fixture::start().await;
+    fixture.create_image().await;
+    let run = format!("{RUN}&MinCount=1&MaxCount=1&DisableApiTermination=true");
+    let id = text(&fixture.call("PKeve", &run).await, "instanceId");
+    let describe =
+        format!("Action=DescribeInstanceAttribute&InstanceId={id}&Attribute=disableApiTermination");
+    let terminate = format!("Action=TerminateInstances&InstanceId.1={id}");
+    assert_eq!(text(&fixture.call("PKvic", &describe).await, "value"), "true");
+    assert_eq!(fixture.error_code("PKeve", &terminate).await, "OperationNotPermitted");
+
+    for value in ["false", "true", "false"] {
+        let modify =
+            format!("Action=ModifyInstanceAttribute&InstanceId={id}&DisableApiTermination.Value={value}");
+        fixture.call("PKeve", &modify).await;
+        assert_eq!(text(&fixture.call("PKvic", &describe).await, "value"), value);
+    }
+
+    fixture.call("PKeve", &terminate).await;
+    fixture.stop().await;
+}
