@@ -39,7 +39,10 @@ use self::service::Service;
 pub(super) use self::{
     balancing::load_balancers_move_from_chainfire_to_flaredb_under_load,
     closed::{closed_migration_resumes_or_rolls_back_after_compaction, failed_cutover_reopens_chainfire},
-    damage::{damaged_chainfire_copy_is_found_and_mended, damaged_etcd_copy_is_found_and_mended},
+    damage::{
+        chainfire_copy_is_mended_despite_load_and_kills, damaged_chainfire_copy_is_found_and_mended,
+        damaged_etcd_copy_is_found_and_mended,
+    },
     dns::flashdns_serves_queries_and_edits_during_migration,
     faults::migration_and_rollback_survive_faults,
     instances::instances_move_from_chainfire_to_flaredb_under_load,

@@ -23,6 +23,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   180 migration::hundred_thousand_records_migrate_versus_make_mirror "etcd etcdctl" exclusive,
     Full Flaredb    13 migration::paused_migration_resumes_after_compaction "",
     Full Flaredb    13 migration::records_move_from_etcd_and_back "etcd",
+    Full Flaredb     8 migration::chainfire_copy_is_mended_despite_load_and_kills "",
     Full Flaredb    12 migration::damaged_etcd_copy_is_found_and_mended "etcd",
     Full Chainfire   4 migration::flashdns_refuses_each_backend_until_offline_copy "",
     Full Flaredb     5 migration::rollback_survives_race_with_complete "",

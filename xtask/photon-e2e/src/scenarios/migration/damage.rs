@@ -44,12 +44,20 @@ const SHORT_HISTORY: &str =
 
 pub(in super::super) async fn damaged_chainfire_copy_is_found_and_mended(run: Run) -> Result<()> {
     let chainfire = Etcd::start_chainfire(&run.dir, &free_ports(1)?).await?;
-    find_and_mend(&start(&run.dir, chainfire).await?, run.seed).await
+    let clusters = start(&run.dir, chainfire).await?;
+    Box::pin(lag_is_told_from_damage(&clusters, SERVICES[0])).await
+}
+
+pub(in super::super) async fn chainfire_copy_is_mended_despite_load_and_kills(run: Run) -> Result<()> {
+    let chainfire = Etcd::start_chainfire(&run.dir, &free_ports(1)?).await?;
+    mend_despite_load_and_kills(&start(&run.dir, chainfire).await?, run.seed).await
 }
 
 pub(in super::super) async fn damaged_etcd_copy_is_found_and_mended(run: Run) -> Result<()> {
     let etcd = Etcd::start(&run.dir, 1, None).await?;
-    find_and_mend(&start(&run.dir, etcd).await?, run.seed).await
+    let clusters = start(&run.dir, etcd).await?;
+    Box::pin(lag_is_told_from_damage(&clusters, SERVICES[0])).await?;
+    mend_despite_load_and_kills(&clusters, run.seed).await
 }
 
 async fn start(dir: &Path, old_store: Etcd) -> Result<Clusters> {
@@ -59,9 +67,8 @@ async fn start(dir: &Path, old_store: Etcd) -> Result<Clusters> {
     Ok(Clusters { dir: dir.to_owned(), cloud, chainfire: old_store })
 }
 
-async fn find_and_mend(clusters: &Clusters, seed: u64) -> Result<()> {
-    let [first, second, third, ..] = SERVICES;
-    Box::pin(lag_is_told_from_damage(clusters, first)).await.context("without a migrator")?;
+async fn mend_despite_load_and_kills(clusters: &Clusters, seed: u64) -> Result<()> {
+    let [_, second, third, ..] = SERVICES;
     Box::pin(interrupted_rollback_mends(clusters, second)).await.context("in an interrupted rollback")?;
     Box::pin(damage_is_found_under_load(clusters, third, seed)).await.context("under load")
 }
