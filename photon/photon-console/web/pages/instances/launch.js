@@ -122,7 +122,12 @@ export const launch = {
       hint: "A distribution's image is downloaded on first use.",
     },
     ...sizeFields(1, 1024),
-    { name: "disk", label: "Disk (GiB)", type: "number", hint: "Default: image size, or 10 from the catalog. Required for an ISO." },
+    {
+      name: "disk",
+      label: "Disk (GiB)",
+      type: "number",
+      hint: "Default: image size, or 10 from the catalog. Required for an ISO.",
+    },
     NETWORK,
     {
       name: "security",
