@@ -2,7 +2,7 @@
 //!
 //! A namespace with expiring records has a replicated *expiry clock*, which the leader's [`ExpiryTimer`] advances
 //! through the log. The clock stands still without a leader and in a backup, so neither a wall clock nor a
-//! restore can shorten a record's life, and no failover starts it anew.
+//! restore can shorten a record's life, and no failover restarts its countdown.
 //!
 //! A write carries no time, because it may come from any node. Its countdown starts with the first tick that was
 //! measured after the write was applied.

@@ -22,7 +22,7 @@ use crate::{
     transaction::Transaction,
 };
 
-/// The other store would keep such a record for ever.
+/// The other store would make such a record permanent.
 pub(super) const MIGRATION_WITH_TTL: &str =
     "a namespace that migrates from or to another store cannot have records with a time to live";
 

@@ -45,7 +45,7 @@ const SHORT_HISTORY: &str =
 pub(in super::super) async fn damaged_chainfire_copy_is_found_and_mended(run: Run) -> Result<()> {
     let chainfire = Etcd::start_chainfire(&run.dir, &free_ports(1)?).await?;
     let clusters = start(&run.dir, chainfire).await?;
-    Box::pin(lag_is_told_from_damage(&clusters, SERVICES[0])).await
+    Box::pin(lag_differs_from_damage(&clusters, SERVICES[0])).await
 }
 
 pub(in super::super) async fn chainfire_copy_is_mended_despite_load_and_kills(run: Run) -> Result<()> {
@@ -56,7 +56,7 @@ pub(in super::super) async fn chainfire_copy_is_mended_despite_load_and_kills(ru
 pub(in super::super) async fn damaged_etcd_copy_is_found_and_mended(run: Run) -> Result<()> {
     let etcd = Etcd::start(&run.dir, 1, None).await?;
     let clusters = start(&run.dir, etcd).await?;
-    Box::pin(lag_is_told_from_damage(&clusters, SERVICES[0])).await?;
+    Box::pin(lag_differs_from_damage(&clusters, SERVICES[0])).await?;
     mend_despite_load_and_kills(&clusters, run.seed).await
 }
 
@@ -73,7 +73,7 @@ async fn mend_despite_load_and_kills(clusters: &Clusters, seed: u64) -> Result<(
     Box::pin(damage_is_found_under_load(clusters, third, seed)).await.context("under load")
 }
 
-async fn lag_is_told_from_damage(clusters: &Clusters, namespace: Namespace) -> Result<()> {
+async fn lag_differs_from_damage(clusters: &Clusters, namespace: Namespace) -> Result<()> {
     let moved = Moved::new(clusters, namespace).await?;
     moved.write(&[("old/000001", Some("1")), ("old/000002", None), ("new", Some("1"))]).await?;
     moved.expect(3, &[]).await?;
