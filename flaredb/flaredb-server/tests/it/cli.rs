@@ -69,7 +69,7 @@ async fn records_are_written_read_scanned_and_deleted() {
     let table = operator.text(&["scan", "notes"]).await;
     assert!(table.starts_with("KEY  VERSION  TTL    VALUE\nb    2  ") && table.contains("  1h"), "{table}");
     for ttl in ["0s", "30", "4000d"] {
-        assert_eq!(operator.run_failing(&["put", "notes", "c", "v", "--ttl", ttl]).await.0, 2);
+        assert_eq!(operator.run_failing(&["put", "notes", "c", "v", "--ttl", ttl]).await.0, 64);
     }
     node.stop().await;
 }
