@@ -125,7 +125,7 @@ pub(crate) fn record_refusal(layout: &Layout, binary: &str, refusal: &RefusedSto
         write(&RefusedStore::file(&layout.folder, binary), &serde_json::to_string(refusal)?, PUBLIC_MODE)
     };
     if let Err(error) = record() {
-        remark(&format!("photon doctor will not know why {binary} is stopped: {error:#}"));
+        remark(&format!("cannot record why {binary} is stopped: {error:#}"));
     }
 }
 
