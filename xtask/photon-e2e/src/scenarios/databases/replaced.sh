@@ -8,6 +8,8 @@ identity() { data/bin/flaredb get --raw "$1" "/$1/cluster/identity" | jq -er .re
 
 up
 create kept
+# FlashDNS will have to serve the zone from its checkpoint, which it writes periodically.
+eventually grep -q kept data/flashdns/zones.checkpoint
 backup=$(field 'it["location"]' backup create ./backups --data data)
 first_identity=$(identity flashdns)
 # Earlier releases wrote snapshots without identities.
