@@ -105,6 +105,7 @@ kinds! {
     DeleteAccessRule "delete_access_rule" "lb access delete LISTENER NAME",
     EnablePool "enable_pool" "lb pool update POOL --state on",
     AddMember "add_member" "lb member add POOL ADDRESS:PORT",
+    RemoveMember "remove_member" "lb member remove POOL MEMBER",
     EnableMember "enable_member" "lb member update POOL MEMBER --state on",
     StopDraining "stop_draining" "lb member update POOL MEMBER --weight 1",
     EnableAcme "enable_acme" "lb acme enable",

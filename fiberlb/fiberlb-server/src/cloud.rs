@@ -1,5 +1,6 @@
 //! Clients for PrismNET, PlasmaVMC and FlashDNS. Proxied requests never wait for these services.
 
+pub(crate) mod instance_members;
 pub(crate) mod membership;
 pub(crate) mod references;
 mod stand_ins;

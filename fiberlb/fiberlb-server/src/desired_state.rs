@@ -59,6 +59,16 @@ pub(crate) struct DesiredPool {
     /// `None` if only the pool's members have been seen so far.
     pub(crate) record: Option<PoolRecord>,
     pub(crate) members: BTreeMap<SocketAddr, MemberRecord>,
+    /// The members without an address, by their placeholders. The data plane ignores them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) broken: BTreeMap<SocketAddr, MemberRecord>,
+}
+
+impl DesiredPool {
+    fn remove_member(&mut self, address: SocketAddr) {
+        self.members.remove(&address);
+        self.broken.remove(&address);
+    }
 }
 
 impl DesiredState {
@@ -79,8 +89,11 @@ impl DesiredState {
                 self.pool(id).record = Some(record);
             }
             ParsedKey::Member(pool, address) => {
-                let record = decode(key, value)?;
-                self.pool(pool).members.insert(address, record);
+                let record: MemberRecord = decode(key, value)?;
+                let pool = self.pool(pool);
+                pool.remove_member(address);
+                let members = if record.is_broken() { &mut pool.broken } else { &mut pool.members };
+                members.insert(address, record);
             }
             ParsedKey::Certificate(id) => {
                 self.projects.insert(id, keys::project_of(key).to_owned());
@@ -174,7 +187,7 @@ impl photon_records::DesiredState for DesiredState {
             }
             ParsedKey::Listener(id) => drop(self.listeners.remove(&id)),
             ParsedKey::Pool(id) => self.pool(id).record = None,
-            ParsedKey::Member(pool, address) => drop(self.pool(pool).members.remove(&address)),
+            ParsedKey::Member(pool, address) => self.pool(pool).remove_member(address),
             ParsedKey::Certificate(id) => {
                 self.certificates.remove(&id);
                 self.projects.remove(&id);
@@ -268,7 +281,10 @@ mod tests {
             keys.iter().cloned().zip(values.map(Some)).map(|(key, value)| event(key, value)).collect();
         assert!(desired.apply(Revision { version: Version(7), events }));
         let members = BTreeMap::from([(address, member)]);
-        assert_eq!(*desired.pools[&pool], DesiredPool { record: Some(record), members });
+        assert_eq!(
+            *desired.pools[&pool],
+            DesiredPool { record: Some(record), members, ..DesiredPool::default() }
+        );
         for (key, is_present) in keys.into_iter().zip([true, false]) {
             desired.apply(Revision { version: Version(8), events: vec![event(key, None)] });
             assert_eq!(desired.pools.contains_key(&pool), is_present);

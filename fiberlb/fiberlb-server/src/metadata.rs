@@ -8,6 +8,7 @@ pub(crate) mod addresses;
 pub(crate) mod backends;
 pub(crate) mod cleanups;
 pub(crate) mod handling;
+pub(crate) mod instances;
 pub(crate) mod keys;
 pub(crate) mod networks;
 mod protocols;

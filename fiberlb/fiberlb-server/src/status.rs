@@ -45,6 +45,14 @@ pub(crate) type NodeRecords = BTreeMap<String, NodeRecord>;
 type Reason = (bool, String);
 
 impl Tree {
+    /// Leaves out the members that have no address, which Octavia's API cannot describe.
+    pub(crate) fn without_broken_members(mut self) -> Self {
+        for pool in &mut self.pools {
+            pool.members.retain(|(_, _, member)| !member.is_broken());
+        }
+        self
+    }
+
     /// The status of a listener, grouping the nodes that agree.
     pub(crate) fn listener_findings(
         &self,
@@ -85,6 +93,9 @@ impl Tree {
             .or_else(|| listeners.is_empty().then_some("no enabled listener uses the pool"));
         let is_checked = pool.record.enabled_monitor().is_some();
         group_by_status(nodes, |node| {
+            if let Some(reason) = member.broken_reason() {
+                return (false, format!("broken: {reason}"));
+            }
             if let Some(message) = disabled_reason {
                 return (false, message.to_owned());
             }

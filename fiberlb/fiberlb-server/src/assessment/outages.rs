@@ -87,8 +87,10 @@ fn empty_pool(pool: &ServedPool<'_>, listener: &ListenerRecord, now_unix_ms: u64
     let mut policies = listener.handling.policies.iter().filter(|policy| policy.is_enabled);
     let may_be_unused =
         listener.pool == Some(pool.id) && policies.any(|policy| policy.action != ActionRecord::Reject);
-    (!is_new && !may_be_unused).then(|| Outage {
-        message: format!("pool {} has no members", pool.name()),
+    let has_broken_members = !pool.source.broken.is_empty();
+    let members = if has_broken_members { "only broken members" } else { "no members" };
+    ((has_broken_members || !is_new) && !may_be_unused).then(|| Outage {
+        message: format!("pool {} has {members}", pool.name()),
         advice: "add a member, or disable the load balancer",
         causes: vec![pool.id.to_string()],
     })

@@ -1,4 +1,4 @@
-//! The problem `broken-reference`: a port, group, zone, member or certificate that no longer resolves.
+//! The problem `broken-reference`: a port, group, instance, zone, member or certificate that no longer resolves.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -137,6 +137,14 @@ pub(super) fn problem(site: &Site<'_>, mut broken: Vec<String>) -> Option<Resour
                 references.extend(member.guest.map(|_| member_reference(address.ip(), member)));
             }
         }
+        for (address, member) in &pool.source.broken {
+            let Some(reason) = member.broken_reason() else { continue };
+            broken.push(format!(
+                "member {} of pool {} is broken: {reason}",
+                member.label(*address),
+                pool.name()
+            ));
+        }
         for host in &pool.record.hosts {
             if pool.source.members.is_empty() {
                 broken.push(format!("member {}:{} has no usable address", host.name, host.port));
@@ -151,7 +159,11 @@ pub(super) fn problem(site: &Site<'_>, mut broken: Vec<String>) -> Option<Resour
     if broken.is_empty() {
         return None;
     }
-    let mut problem = site.problem("broken-reference", broken.join("; "), "replace or remove the reference");
+    let advice = match site.pools().iter().any(|pool| !pool.source.broken.is_empty()) {
+        true => "restore the instance, attach it to a network, or remove the member",
+        false => "replace or remove the reference",
+    };
+    let mut problem = site.problem("broken-reference", broken.join("; "), advice);
     problem.references = references;
     Some(problem)
 }

@@ -321,3 +321,17 @@ fn only_reachable_web_ports_are_public() {
     cloud.state.listeners[&LISTENER].protocol = ListenerProtocol::Tcp;
     assert_eq!(count(&cloud, "a", "10.0.0.0/24"), 0);
 }
+
+#[test]
+fn broken_member_is_named_and_explains_the_outage() {
+    let mut cloud = Fixture::new();
+    Arc::make_mut(&mut cloud.state.pools[&POOL]).broken.extend([examples::broken_member()]);
+
+    let problems = cloud.problems(NOW_UNIX_MS);
+
+    let [outage, reference] = &problems[..] else { panic!("{problems:?}") };
+    assert!(reference.message.starts_with("member instance:web:80 of pool"), "{reference:?}");
+    assert_eq!(outage.causes, reference.references);
+    cloud.add_member("192.0.2.1:80");
+    assert_eq!(cloud.kinds(NOW_UNIX_MS), ["broken-reference"]);
+}

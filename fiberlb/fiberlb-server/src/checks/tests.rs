@@ -33,7 +33,10 @@ async fn record_failures(failures: &[(&str, bool)]) -> Vec<(State, bool)> {
         let members = BTreeMap::from([(SocketAddr::from((Ipv4Addr::LOCALHOST, 80)), member)]);
         let mut desired = DesiredState::default();
         desired.balancers.insert(balancer, examples::balancer());
-        desired.pools.insert(id, Arc::new(DesiredPool { record: Some(record.clone()), members }));
+        desired.pools.insert(
+            id,
+            Arc::new(DesiredPool { record: Some(record.clone()), members, ..DesiredPool::default() }),
+        );
         plan.next(&desired)
     };
     let old_plan = next_plan(&Plan::default(), 81);

@@ -1,5 +1,5 @@
 //! Compares a pool's members with the ports and groups that they follow. An unavailable service changes
-//! nothing.
+//! nothing. The members that follow an instance are left to [`super::instance_members`].
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -35,7 +35,7 @@ pub(crate) async fn changes(
     let mut followers = Vec::new();
     let mut grouped = BTreeMap::new();
     let mut changes = BTreeMap::new();
-    for (address, record) in members {
+    for (address, record) in members.iter().filter(|(_, record)| record.instance().is_none()) {
         let Some(GuestRecord { port: Some(port), group, .. }) = record.guest else { continue };
         let follower = (
             (port.to_string(), address.port()),

@@ -124,7 +124,7 @@ impl Cloud {
     }
 
     /// Returns the changes since the last call with these cursors.
-    pub(crate) async fn changes(&self, cursors: &mut Cursors, follows_groups: bool) -> Changes {
+    pub(crate) async fn changes(&self, cursors: &mut Cursors, follows_instances: bool) -> Changes {
         let mut changes = Changes::default();
         if let Some(mut client) = self.networks.clone().map(PortReferencesClient::new) {
             let result =
@@ -136,7 +136,7 @@ impl Cloud {
             );
         }
         if let Some(mut client) =
-            self.instances.clone().filter(|_| follows_groups).map(GroupReferencesClient::new)
+            self.instances.clone().filter(|_| follows_instances).map(GroupReferencesClient::new)
         {
             let result =
                 client.list_group_changes(ListGroupChangesRequest { cursor: cursors.groups.clone() }).await;

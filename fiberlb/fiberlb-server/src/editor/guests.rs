@@ -10,8 +10,13 @@ use uuid::Uuid;
 
 use super::{Change, EditError, decode_member, transaction::Transaction};
 use crate::{
-    cloud::{self, membership},
+    cloud::{
+        self,
+        instance_members::{self, Move},
+        membership,
+    },
     metadata::{
+        instances::Origin,
         keys::{self, Kind},
         networks::GroupRecord,
         records::{BalancerRecord, MemberRecord, PoolRecord},
@@ -21,7 +26,7 @@ use crate::{
 
 const GROUPS_MAX: usize = 16;
 
-/// Brings the members of a pool in line with the ports and groups that they follow.
+/// Brings the members of a pool in line with the instances, ports and groups that they follow.
 #[derive(Debug)]
 pub(crate) struct SyncGuests(pub(crate) Uuid);
 
@@ -32,6 +37,10 @@ impl Change for SyncGuests {
         let (version, record): (_, PoolRecord) = transaction.object(Kind::Pool, self.0).await?;
         transaction.ensure_pool_not_deleting(self.0, &record)?;
         transaction.records.require_unchanged(keys::object(Kind::Pool, transaction.project, self.0), version);
+        // A commit of its own, which no quota can refuse. The reconciler comes back for the rest.
+        if Box::pin(transaction.sync_instances(self.0)).await? {
+            return Ok(());
+        }
         transaction.sync_guests(self.0, &record.groups).await
     }
 }
@@ -46,6 +55,7 @@ impl Transaction<'_, '_> {
     ) -> Result<(SocketAddr, MemberRecord), EditError> {
         let mut spec = requested.clone();
         let mut guest = None;
+        let mut origin = None;
         let has_subnet = !spec.subnet.is_empty();
         let has_port = !spec.port.is_empty();
         let has_instance = !spec.instance.is_empty();
@@ -79,6 +89,12 @@ impl Transaction<'_, '_> {
             let resolution = self.cloud.resolve(self.project, &[query]).await?.pop().unwrap_or_default();
             if resolution.error.is_empty() {
                 guest = cloud::guest(&resolution);
+                if has_instance {
+                    let instance = instance_members::identify(self.cloud, self.project, &resolution).await?;
+                    origin = instance.map(Origin::Instance);
+                } else if has_port {
+                    origin = Some(Origin::Port);
+                }
                 spec.address = Some(resolution.address);
                 spec.name = spec.name.or(Some(resolution.name));
             } else if !(is_implied && resolution.is_missing) {
@@ -90,7 +106,7 @@ impl Transaction<'_, '_> {
         if guest.is_none() {
             self.ensure_reachable("address", address.ip(), privileges).await?;
         }
-        let record = MemberRecord { guest, is_restricted: !privileges.is_operator, ..record };
+        let record = MemberRecord { guest, origin, is_restricted: !privileges.is_operator, ..record };
         self.ensure_monitor_allowed(&spec, &record, privileges).await?;
         Ok((address, record))
     }
@@ -160,6 +176,54 @@ impl Transaction<'_, '_> {
             versions.insert(address, version);
         }
         Ok((members, versions))
+    }
+
+    /// Moves the members that follow instances, up to the size of one commit. Returns whether any had to.
+    async fn sync_instances(&mut self, pool: Uuid) -> Result<bool, EditError> {
+        let (current, versions) = self.stored_members(pool).await?;
+        let moves = instance_members::compare(self.cloud, self.project, &current).await?.moves;
+        let has_moves = !moves.is_empty();
+        for Move { from, to } in moves {
+            if self.is_full() {
+                break;
+            }
+            let key = keys::member(self.project, pool, from);
+            let Some((address, mut member)) = to else {
+                self.usage.release(Kind::Member, 1);
+                self.records.delete(key, versions[&from]);
+                continue;
+            };
+            // The data plane keeps connections and health by ID, and neither holds for another destination.
+            if !member.is_broken() && (address != from || member.guest != current[&from].guest) {
+                member.id = Uuid::now_v7();
+            }
+            member.stamp = self.restamp(&member.stamp);
+            if address == from {
+                self.records.replace(key, versions[&from], &member)?;
+            } else {
+                self.records.delete(key, versions[&from]);
+                self.records.create(keys::member(self.project, pool, address), &member)?;
+            }
+        }
+        Ok(has_moves)
+    }
+
+    /// Removes the broken members of earlier instances with this name, whose place a new member takes.
+    pub(super) async fn remove_broken_members(
+        &mut self,
+        pool: Uuid,
+        name: &str,
+        port: u16,
+    ) -> Result<(), EditError> {
+        let (members, versions) = self.stored_members(pool).await?;
+        for (address, member) in members {
+            let has_name = member.instance().is_some_and(|instance| instance.name == name);
+            if has_name && member.is_broken() && address.port() == port {
+                self.usage.release(Kind::Member, 1);
+                self.records.delete(keys::member(self.project, pool, address), versions[&address]);
+            }
+        }
+        Ok(())
     }
 
     /// Adds, moves and removes the members that follow ports, up to the size of one commit.

@@ -128,7 +128,8 @@ impl Transaction<'_, '_> {
     ) -> Result<(), EditError> {
         let target = member.check_address(address);
         let is_redirected = target != previous.check_address(address) && target != address;
-        if is_redirected && !self.privileges.is_operator && !member.is_restricted && member.guest.is_none() {
+        let is_external = member.guest.is_none() && !member.is_broken();
+        if is_redirected && !self.privileges.is_operator && !member.is_restricted && is_external {
             for ip in BTreeSet::from([address.ip(), target.ip()]) {
                 self.privileges.parse_member_address("monitor_address", &ip.to_string())?;
                 self.ensure_reachable("monitor_address", ip, self.privileges).await?;

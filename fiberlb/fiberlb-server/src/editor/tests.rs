@@ -332,3 +332,37 @@ async fn listener_rejects_pool_that_has_it_as_member() {
     let other_port = CreateListener { balancer, spec: &on_port(82), pool: Some(pool) };
     editor.edit("shop", &ada, &other_port).await.unwrap();
 }
+
+#[tokio::test]
+async fn broken_member_keeps_changes_and_is_deleted_with_its_pool() {
+    let (_dir, store) = temporary_store().await;
+    let editor = Editor::new(store.clone(), Vec::new());
+    let ada = Author { name: "ada".to_owned(), is_operator: true };
+    let (balancer, pool) = create_balancer_with_pool(&editor).await;
+    editor.edit("shop", &ada, &AddBrokenMember(pool)).await.unwrap();
+    let (address, _) = crate::plan::examples::broken_member();
+
+    for admin_state_up in [false, true] {
+        let spec = MemberSpec { admin_state_up: Some(admin_state_up), ..MemberSpec::default() };
+        let update =
+            UpdateMember { slot: MemberKey { pool, address }, spec: &spec, expected: Version::ABSENT };
+        let (member, _) = editor.edit("shop", &ada, &update).await.unwrap();
+        assert_eq!(member.admin_state_up(), admin_state_up);
+        assert!(member.is_broken() && !member.is_enabled);
+    }
+
+    let delete = DeleteBalancer { id: balancer, expected: Version::ABSENT, cascades: true };
+    editor.edit("shop", &ada, &delete).await.unwrap();
+    assert_eq!(editor.quota_usage("shop").await.unwrap(), QuotaUsage::default());
+}
+
+struct AddBrokenMember(Uuid);
+
+impl Change for AddBrokenMember {
+    type Output = ();
+
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (address, member) = crate::plan::examples::broken_member();
+        transaction.insert_member(self.0, address, member).map(drop)
+    }
+}

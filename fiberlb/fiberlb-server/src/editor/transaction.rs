@@ -307,6 +307,9 @@ impl<'a, 's> Transaction<'a, 's> {
         spec: &MemberSpec,
     ) -> Result<(SocketAddr, MemberRecord), EditError> {
         let (address, record) = Box::pin(self.resolve_member(pool, spec, self.privileges)).await?;
+        if let Some(instance) = record.instance() {
+            Box::pin(self.remove_broken_members(pool, &instance.name, address.port())).await?;
+        }
         self.insert_member(pool, address, record)
     }
 

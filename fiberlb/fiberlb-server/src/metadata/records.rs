@@ -15,6 +15,7 @@ pub(crate) use super::protocols::{KernelPath, ListenerProtocol, PoolProtocol};
 use super::{
     acme::AcmeRecord,
     handling::{HandlingRecord, PersistenceRecord, is_default},
+    instances::Origin,
     networks::{GroupRecord, GuestRecord, HostRecord, VipRecord},
     sites::SiteRecord,
     tls::{ClientTlsRecord, MemberTlsRecord, Purpose},
@@ -271,6 +272,9 @@ pub(crate) struct MemberRecord {
     /// The member's placement in PrismNET. If `None`, it is reached through the node's own routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) guest: Option<GuestRecord>,
+    /// `None` for a member without a port, one of a group, and one that an earlier release added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<Origin>,
     /// The host name that resolved to it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) host: Option<String>,

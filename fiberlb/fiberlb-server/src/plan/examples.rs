@@ -3,6 +3,7 @@
 use photon_records::Annotations;
 use uuid::Uuid;
 
+use crate::metadata::instances::{Cause, InstanceRecord};
 use crate::metadata::{
     handling::HandlingRecord,
     records::{
@@ -73,6 +74,7 @@ pub(crate) fn pool(balancer: Uuid) -> PoolRecord {
 pub(crate) fn member() -> MemberRecord {
     MemberRecord {
         guest: None,
+        origin: None,
         is_restricted: false,
         id: Uuid::now_v7(),
         name: String::new(),
@@ -86,4 +88,10 @@ pub(crate) fn member() -> MemberRecord {
         notes: Annotations::default(),
         host: None,
     }
+}
+
+/// The member `instance:web:80` after the deletion of its instance, with the address in its key.
+pub(crate) fn broken_member() -> (std::net::SocketAddr, MemberRecord) {
+    let instance = InstanceRecord { id: Uuid::from_u128(7), name: "web".to_owned(), breakage: None };
+    (instance.placeholder(80), member().broken(instance, Cause::Deleted))
 }

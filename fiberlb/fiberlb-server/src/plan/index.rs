@@ -25,9 +25,9 @@ pub(crate) enum Property {
     HasChallenges,
     /// A pool has members that are given by host name.
     ResolvesHosts,
-    /// A pool follows a placement group.
-    FollowsGroups,
-    /// A pool follows a placement group, or has a member that follows a port.
+    /// A pool follows a placement group, or has a member that follows an instance.
+    FollowsInstances,
+    /// A pool follows instances, or has a member that follows a port.
     FollowsGuests,
     /// A pool has a member or monitor address that PrismNET may refuse later.
     HasFixedAddresses,
@@ -96,8 +96,10 @@ fn pool_properties(pool: &DesiredPool) -> BTreeSet<Property> {
     if !record.hosts.is_empty() {
         properties.insert(Property::ResolvesHosts);
     }
-    if !record.groups.is_empty() {
-        properties.extend([Property::FollowsGroups, Property::FollowsGuests]);
+    let has_instances =
+        !pool.broken.is_empty() || pool.members.values().any(|member| member.instance().is_some());
+    if has_instances || !record.groups.is_empty() {
+        properties.extend([Property::FollowsInstances, Property::FollowsGuests]);
     }
     for member in pool.members.values() {
         if member.guest.is_some_and(|guest| guest.port.is_some()) {

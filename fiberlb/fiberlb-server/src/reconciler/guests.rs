@@ -1,4 +1,4 @@
-//! Keeps members in line with the ports and placement groups that they follow.
+//! Keeps members in line with the instances, ports and placement groups that they follow.
 //!
 //! Each pass asks PrismNET and PlasmaVMC which projects have changed. Only their pools, and pools that have changed
 //! themselves, are compared again.
@@ -8,14 +8,16 @@ use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 use imbl::OrdMap;
 use photon_runtime::errors::chain;
 use tokio::time::Instant;
+use tonic::Status;
 use uuid::Uuid;
 
 use super::{INTERVAL, Reconciler, pause};
 use crate::{
-    cloud::{membership, references::Cursors},
+    cloud::{instance_members, membership, references::Cursors},
     desired_state::DesiredPool,
     editor::SyncGuests,
     maps::changed_keys,
+    metadata::networks::GroupRecord,
     plan::{Plan, Property},
 };
 
@@ -30,6 +32,13 @@ struct Progress {
     seen: OrdMap<Uuid, Arc<DesiredPool>>,
     /// The pools that are not known to agree with the other services.
     pending: BTreeSet<Uuid>,
+}
+
+/// The result of comparing a pool with the other services.
+enum Verdict {
+    Agrees,
+    Differs,
+    Unknown,
 }
 
 impl Reconciler {
@@ -50,10 +59,28 @@ impl Reconciler {
         }
     }
 
+    async fn compare(
+        &self,
+        project: &str,
+        groups: &[GroupRecord],
+        pool: &DesiredPool,
+    ) -> Result<Verdict, Status> {
+        let cloud = &self.editor.cloud;
+        let mut members = pool.members.clone();
+        members.extend(pool.broken.clone());
+        let instances = instance_members::compare(cloud, project, &members).await?;
+        if !instances.moves.is_empty()
+            || !membership::changes(cloud, project, groups, &members).await?.is_empty()
+        {
+            return Ok(Verdict::Differs);
+        }
+        Ok(if instances.is_partial { Verdict::Unknown } else { Verdict::Agrees })
+    }
+
     async fn sync_changed_pools(&self, plan: &Plan, progress: &mut Progress) {
         let state = &plan.source;
         let Progress { cursors, seen, pending } = progress;
-        let changes = self.editor.cloud.changes(cursors, plan.index.has(Property::FollowsGroups)).await;
+        let changes = self.editor.cloud.changes(cursors, plan.index.has(Property::FollowsInstances)).await;
         pending.extend(changed_keys(seen, &state.pools));
         seen.clone_from(&state.pools);
         if pending.is_empty() && changes.is_empty() {
@@ -67,9 +94,10 @@ impl Reconciler {
                 continue;
             }
             pending.insert(*id);
-            match membership::changes(&self.editor.cloud, project, &record.groups, &pool.members).await {
-                Ok(changes) if changes.is_empty() => _ = pending.remove(id),
-                Ok(_changes) => {
+            match self.compare(project, &record.groups, pool).await {
+                Ok(Verdict::Agrees) => _ = pending.remove(id),
+                Ok(Verdict::Unknown) => {}
+                Ok(Verdict::Differs) => {
                     if let Err(error) = self.editor.edit(project, &self.author(), &SyncGuests(*id)).await {
                         tracing::warn!(pool = %id, error = %chain(&error), "could not update the members of a pool");
                     }

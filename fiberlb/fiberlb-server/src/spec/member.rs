@@ -7,7 +7,7 @@ use photon_records::Annotations;
 use uuid::Uuid;
 
 use super::{
-    InvalidField, Privileges, ensure_unchanged, in_range, notes, parse_optional, parse_unicast, port,
+    InvalidField, Privileges, ensure_unchanged, in_range, notes, parse_optional, parse_unicast, port, quoted,
     tls::server_name, updated_text,
 };
 use crate::metadata::records::{MemberRecord, Stamp};
@@ -37,17 +37,20 @@ pub(crate) fn member(
         }
     };
     let monitor_address = spec.monitor_address.as_deref();
+    // Without the member's subnet, the address cannot be checked.
+    if let Some(text) = monitor_address.filter(|text| current.is_broken() && !text.is_empty()) {
+        return Err(InvalidField::new("monitor_address", quoted(text), "none while the member is broken"));
+    }
     let monitor_address = monitor_address.map(|text| {
         parse_optional("monitor_address", text, |field, text| privileges.parse_member_address(field, text))
     });
-    let record = MemberRecord {
+    let mut record = MemberRecord {
         name: updated_text("name", spec.name.as_deref(), current.name)?,
         weight: match spec.weight {
             Some(weight) => u16::try_from(in_range("weight", weight, WEIGHT_RANGE)?).unwrap_or(u16::MAX),
             None => current.weight,
         },
         is_backup: spec.backup.unwrap_or(current.is_backup),
-        is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
         notes: notes::notes(spec.notes.as_ref(), current.notes)?,
         monitor_address: monitor_address.transpose()?.unwrap_or(current.monitor_address),
         monitor_port: match spec.monitor_port {
@@ -58,6 +61,9 @@ pub(crate) fn member(
         tls_server_name: server_name(spec.tls_server_name.as_deref(), current.tls_server_name)?,
         ..current
     };
+    if let Some(is_enabled) = spec.admin_state_up {
+        record.set_admin_state_up(is_enabled);
+    }
     Ok((endpoint, record))
 }
 
@@ -72,6 +78,7 @@ pub(crate) fn new_member() -> MemberRecord {
         monitor_port: None,
         tls_server_name: None,
         guest: None,
+        origin: None,
         host: None,
         is_restricted: false,
         stamp: Stamp::default(),

@@ -138,7 +138,11 @@ impl ExportedBalancer {
         let privileges = Privileges { is_operator: true, reserved_ports: &[] };
         let (address, member) = spec::member(&member_spec, None, privileges).ok()?;
         let member = MemberRecord { id: self.listener, ..member };
-        Some(DesiredPool { record: Some(record), members: [(address, member)].into() })
+        Some(DesiredPool {
+            record: Some(record),
+            members: [(address, member)].into(),
+            ..DesiredPool::default()
+        })
     }
 
     /// The load balancer in the API's form. Versions are omitted, so that all nodes count as up to date.

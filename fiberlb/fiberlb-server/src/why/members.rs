@@ -126,6 +126,9 @@ fn check_members(site: &Site<'_>, backends: &[Backend<'_>]) -> Step {
     let failing: Vec<_> = backends.iter().filter(|backend| backend.failure.is_some()).collect();
     let state = if backends.iter().any(Backend::passes_checks) { "healthy" } else { "usable" };
     let summary = format!("{} of {} {state}", backends.len() - failing.len(), backends.len());
+    if let Some(backend) = failing.iter().find(|backend| backend.record.is_broken()) {
+        return broken_member_step(site, backend, &summary);
+    }
     // Prefer a member that a command repairs.
     let Some(backend) =
         failing.iter().min_by_key(|backend| backend.record.is_enabled && backend.record.weight > 0)
@@ -152,6 +155,16 @@ fn check_members(site: &Site<'_>, backends: &[Backend<'_>]) -> Step {
         step.message += "; check the server at that address, and the pool's health check";
     }
     step
+}
+
+fn broken_member_step(site: &Site<'_>, backend: &Backend<'_>, summary: &str) -> Step {
+    let member = backend.record.label(backend.address);
+    let reason = backend.record.broken_reason().unwrap_or_default();
+    let message =
+        format!("{summary}; {member} is broken: {reason}; it heals when the instance is back with a port");
+    let pool = site.pool_name(&backend.pool.record.name, backend.pool.id);
+    let fix = FixKind::RemoveMember.fix().with("pool", &pool).with("member", backend.record.id.to_string());
+    Layer::Member.broken(message).with_fix(site.project, fix)
 }
 
 /// Combines the members' steps of one layer: the worst ones, with the first fix.

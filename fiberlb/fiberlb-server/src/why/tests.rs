@@ -9,7 +9,7 @@ use crate::{
     editor::Stored,
     metadata::{
         access::AccessRuleRecord,
-        records::{ListenerRecord, ListenerTlsRecord, NodeRecord},
+        records::{ListenerRecord, ListenerTlsRecord, MemberRecord, NodeRecord},
         tls::ClientTlsRecord,
     },
     plan::examples,
@@ -175,19 +175,36 @@ fn certificate_needs_name_and_dates() {
     }
 }
 
-#[test]
-fn break_is_at_the_cause_of_failing_members() {
+fn tree(members: Vec<(std::net::SocketAddr, Version, MemberRecord)>) -> Tree {
     fn stored<E>(record: E) -> Stored<E> {
         Stored { project: "shop".to_owned(), id: Uuid::nil(), version: Version::ABSENT, record }
     }
-    let plan = shop_plan(|_| {});
-    let site = select(&plan, "shop.example").unwrap();
-    let members = vec![("10.0.0.5:80".parse().unwrap(), Version::ABSENT, examples::member()); 2];
-    let tree = Tree {
+    Tree {
         balancer: stored(examples::balancer()),
         listeners: vec![stored(examples::listener(Uuid::nil(), 80, Some(Uuid::nil())))],
         pools: vec![PoolTree { pool: stored(examples::pool(Uuid::nil())), members }],
-    };
+    }
+}
+
+#[test]
+fn broken_member_is_named() {
+    let plan = shop_plan(|_| {});
+    let site = select(&plan, "shop.example").unwrap();
+    let (placeholder, member) = examples::broken_member();
+    let tree = tree(vec![(placeholder, Version::ABSENT, member)]);
+
+    let steps = members::check(&site, &members::backends(&tree, &[Uuid::nil()], &nodes()), false);
+
+    let [Step { outcome: Outcome::Broken, message, .. }] = &steps[..] else { panic!("{steps:?}") };
+    assert!(message.contains("instance:web:80 is broken: instance web has been deleted"), "{message}");
+}
+
+#[test]
+fn break_is_at_the_cause_of_failing_members() {
+    let plan = shop_plan(|_| {});
+    let site = select(&plan, "shop.example").unwrap();
+    let members = vec![("10.0.0.5:80".parse().unwrap(), Version::ABSENT, examples::member()); 2];
+    let tree = tree(members);
     let mut backends = members::backends(&tree, &[Uuid::nil()], &nodes());
     let breaks = |backends: &[Backend<'_>], has_responded| -> Vec<Layer> {
         let steps = members::check(&site, backends, has_responded).into_iter();

@@ -403,6 +403,9 @@ pub(super) struct MemberRow {
     port_id: String,
     group_id: String,
     host: String,
+    instance_id: String,
+    instance_name: String,
+    broken_reason: String,
     version: u64,
     created_unix_ms: i64,
     updated_unix_ms: i64,
@@ -428,6 +431,9 @@ impl From<Member> for MemberRow {
             port_id: member.port_id,
             group_id: member.group_id,
             host: member.host,
+            instance_id: member.instance_id,
+            instance_name: member.instance_name,
+            broken_reason: member.broken_reason,
             version: member.version,
             created_unix_ms: member.created_unix_ms,
             updated_unix_ms: member.updated_unix_ms,
@@ -437,10 +443,12 @@ impl From<Member> for MemberRow {
 }
 
 impl MemberRow {
-    /// Formats the member as `ADDRESS:PORT`, the form that commands accept.
+    /// Formats the member as `ADDRESS:PORT`, the form that commands accept, or by its instance if it is broken.
     pub(super) fn endpoint(&self) -> String {
         let Self { address, protocol_port, .. } = self;
-        if address.contains(':') {
+        if !self.broken_reason.is_empty() {
+            format!("instance:{}:{protocol_port}", self.instance_name)
+        } else if address.contains(':') {
             format!("[{address}]:{protocol_port}")
         } else {
             format!("{address}:{protocol_port}")
@@ -456,7 +464,7 @@ impl Row for MemberRow {
             self.endpoint(),
             number_or(self.weight, "0 (drained)"),
             if self.backup { "yes" } else { "" }.to_owned(),
-            state(self.admin_state_up),
+            if self.broken_reason.is_empty() { state(self.admin_state_up) } else { "broken".to_owned() },
             self.name.clone(),
         ]
     }

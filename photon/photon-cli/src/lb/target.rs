@@ -79,7 +79,8 @@ impl Target {
             return member.host == *name && member.protocol_port == u32::from(*port);
         }
         let (Self::Instance(name, port) | Self::Port(name, port)) = self else { return false };
-        [&member.name, &member.port_id].contains(&name) && member.protocol_port == u32::from(*port)
+        let names = [&member.name, &member.port_id, &member.instance_name, &member.instance_id];
+        names.contains(&name) && member.protocol_port == u32::from(*port)
     }
 }
 

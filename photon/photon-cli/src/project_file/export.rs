@@ -17,7 +17,9 @@ use super::{
 
 pub(super) fn resources(state: &State) -> Resources {
     let mut resources = Resources::new();
-    for observed in state.resources.values().filter(|observed| observed.row["state"] != "deleting") {
+    let is_lasting =
+        |observed: &&Observed| observed.row["state"] != "deleting" && observed.row["is_orphaned"] != true;
+    for observed in state.resources.values().filter(is_lasting) {
         let mut resource = without_defaults(observed);
         if resource.id.kind == "access-key" {
             resource.id.name.truncate(resource.id.name.find('/').unwrap_or(usize::MAX));

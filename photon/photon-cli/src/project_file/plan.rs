@@ -313,6 +313,10 @@ impl<'a> Plan<'a> {
 /// Extends a step for the replacement of a resource that it uses.
 fn follow_dependencies(step: &mut Step<'_>, earlier: &Steps<'_>) {
     let Some(current) = step.current else { return };
+    // A member follows its instance's ID, so a new instance with the same name needs a new member.
+    if current.row["is_orphaned"] == true {
+        step.replace("its instance was deleted".to_owned());
+    }
     for (key, id) in current.resource.references() {
         let Some(dependency) = earlier.get(&id) else { continue };
         let is_replaced = dependency.replacement.is_some();
@@ -322,6 +326,9 @@ fn follow_dependencies(step: &mut Step<'_>, earlier: &Steps<'_>) {
             (_, "image" | "ssh-key") => {}
             ("floating-ip", "instance") if has_new_port => step.repeat(key),
             _ if is_replaced => step.replace(format!("{id} is replaced")),
+            ("member", "instance") if dependency.action == Action::Create => {
+                step.replace("its instance was deleted".to_owned());
+            }
             ("member", "instance") if has_new_port => step.replace(format!("{id} gets another port")),
             _ => {}
         }

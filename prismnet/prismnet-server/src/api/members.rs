@@ -157,7 +157,12 @@ impl Api {
         };
         let member =
             self.resolve_in_overlay(caller, &network, fixed_ip.subnet, fixed_ip.address, attachment).await?;
-        Ok(ResolvedMember { port_id: port_ref.id.to_string(), name: port.name, ..member })
+        Ok(ResolvedMember {
+            port_id: port_ref.id.to_string(),
+            name: port.name,
+            device_id: port.device_id,
+            ..member
+        })
     }
 
     /// Resolves an address that the nodes reach by their own routes. Rejects it if it is closed, or if

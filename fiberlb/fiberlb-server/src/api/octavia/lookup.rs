@@ -76,7 +76,7 @@ impl Octavia {
     }
 
     pub(super) async fn look_up_balancer(&self, project: &str, balancer: Uuid) -> Result<Lookup, Fault> {
-        let tree = self.api.tree(project, balancer).await?;
+        let tree = self.api.tree(project, balancer).await?.without_broken_members();
         let nodes = self.api.nodes.living().await?;
         Ok(Lookup { tree, nodes })
     }
@@ -95,6 +95,7 @@ impl Octavia {
             false => Some(self.resolve_project(context, &caller, requested_project).await?),
         };
         let trees = self.api.editor.trees(project.as_deref()).await?;
+        let trees: Vec<_> = trees.into_iter().map(Tree::without_broken_members).collect();
         let nodes = self.api.nodes.living().await?;
         Ok((trees, nodes))
     }

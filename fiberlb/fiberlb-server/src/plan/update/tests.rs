@@ -97,7 +97,11 @@ impl Generator {
         };
         let member =
             MemberRecord { is_restricted: true, guest: self.flip().then_some(guest), ..examples::member() };
-        let pool = DesiredPool { record: Some(record), members: [(MEMBER, member)].into() };
+        let pool = DesiredPool {
+            record: Some(record),
+            members: [(MEMBER, member)].into(),
+            ..DesiredPool::default()
+        };
         let pool = self.usually().then(|| Arc::new(pool));
         set_entry(&mut self.state.pools, id, pool);
     }

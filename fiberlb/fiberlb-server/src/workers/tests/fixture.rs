@@ -164,7 +164,9 @@ impl Site {
         let members: BTreeMap<_, _> =
             members.iter().map(|member| (member.address, member.record.clone())).collect();
         let (id, record) = self.pool.clone();
-        self.desired.pools.insert(id, Arc::new(DesiredPool { record: Some(record), members }));
+        self.desired
+            .pools
+            .insert(id, Arc::new(DesiredPool { record: Some(record), members, ..DesiredPool::default() }));
         self.apply();
     }
 
@@ -216,7 +218,7 @@ impl Site {
     pub(super) fn add_pool(&mut self, members: &[&Member]) -> Uuid {
         let id = Uuid::now_v7();
         let members = members.iter().map(|member| (member.address, member.record.clone())).collect();
-        let pool = DesiredPool { record: Some(self.pool.1.clone()), members };
+        let pool = DesiredPool { record: Some(self.pool.1.clone()), members, ..DesiredPool::default() };
         self.desired.pools.insert(id, Arc::new(pool));
         self.apply();
         id

@@ -240,7 +240,10 @@ fn member_rows(rows: &mut Vec<Value>, listing: &Listing) -> Result<()> {
     for row in rows.iter_mut() {
         let port = u16::try_from(row["protocol_port"].number())?;
         let address = std::net::SocketAddr::new(row["address"].text().parse()?, port);
-        let target = match listing.instance_of(&row["port_id"]) {
+        let is_broken = !row["broken_reason"].text().is_empty();
+        let instance =
+            if is_broken { row["instance_name"].as_str() } else { listing.instance_of(&row["port_id"]) };
+        let target = match instance {
             Some(instance) => Target::Instance(instance.to_owned(), port),
             None if row["port_id"] != "" => Target::Port(listing.name(&row["port_id"]), port),
             None if row["subnet_id"] != "" => Target::InSubnet(address, listing.name(&row["subnet_id"])),
@@ -248,6 +251,7 @@ fn member_rows(rows: &mut Vec<Value>, listing: &Listing) -> Result<()> {
         };
         row["name"] = marked(row, MEMBER_MARK).unwrap_or_else(|| target.to_string()).into();
         row["declared"]["file"] = marked(row, FILE_MARK).into();
+        row["is_orphaned"] = (is_broken && listing.get(&row["instance_id"]).is_null()).into();
     }
     for pool in listing.of_kind("pool") {
         for (list, key, prefix) in [("groups", "group", "group:"), ("hosts", "host", "")] {

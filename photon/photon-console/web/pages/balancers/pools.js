@@ -164,9 +164,16 @@ async function untilIdle(member, task) {
   }
 }
 
+/**
+ * A broken member has no address.
+ * @param {Lb.Member} member
+ */
+const memberName = ({ broken_reason, instance_name, address, protocol_port }) =>
+  broken_reason ? `instance:${instance_name}:${protocol_port}` : hostPort(address, protocol_port);
+
 /** @type {(pool: Lb.Pool, member: Lb.Member) => Actions} */
 function memberActions(pool, member) {
-  const subject = hostPort(member.address, member.protocol_port);
+  const subject = memberName(member);
   const [operands, target] = [[nameOf(pool), subject], { pool: pool.id, member: member.id }];
   /** @param {Values} spec */
   const change = (spec) => lb.call("Members/UpdateMember", { ...target, spec });
@@ -204,7 +211,7 @@ export function Pool({ pool, members }) {
       empty: "Add a member to receive this pool's traffic.",
       actions: poolActions(pool),
       columns: {
-        Member: (row) => html`${hostPort(row.address, row.protocol_port)}<small>${row.name || row.host}</small>`,
+        Member: (row) => html`${memberName(row)}<small>${row.name || row.host}</small>`,
         Health: (row) => health(row.findings),
         Weight: (row) => amount(row.weight),
         Active: ({ stats }) => stats && amount(stats.active),

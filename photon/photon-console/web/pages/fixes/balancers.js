@@ -79,6 +79,12 @@ export const REQUEST_FIXES = [
     run: ({ pool }) => lb.call("Pools/UpdatePool", { pool, spec: ENABLED }),
   },
   {
+    kind: "remove_member",
+    command: "lb member remove POOL MEMBER",
+    label: () => "Remove the member",
+    run: ({ pool, member }) => lb.call("Members/DeleteMember", { pool, member }),
+  },
+  {
     kind: "enable_member",
     command: "lb member update POOL MEMBER --state on",
     label: ({ member }) => `Enable member ${member}`,
