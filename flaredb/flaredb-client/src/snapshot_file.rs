@@ -4,6 +4,7 @@
 //! `verify` reads up to the end mark, so a truncated, modified or unfinished file is detected before any
 //! record is restored. The file is streamed and never held in memory as a whole.
 
+mod filter;
 mod records;
 
 use std::io::{self, Read, Write};
@@ -11,7 +12,10 @@ use std::io::{self, Read, Write};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use flaredb_proto::v1::SnapshotChunk;
 
-pub use self::records::{RecordPages, SavedNamespace};
+pub use self::{
+    filter::copy_namespaces,
+    records::{RecordPages, SavedNamespace},
+};
 
 const MAGIC: &[u8; 16] = b"flaredb-snap\0\0\0\x01";
 /// Sequence (8), length (4), CRC-32 (4), last (1).

@@ -66,8 +66,7 @@ impl SavedNamespace {
                 if row.family > VERSIONS_FAMILY {
                     return Ok(namespace);
                 }
-                if row.family == META_FAMILY && row.key.get(8) == Some(&NAMESPACE_KIND) {
-                    let saved = Namespace::decode(row.value).map_err(|_invalid| malformed(sequence))?;
+                if let Some(saved) = row.to_namespace(sequence)? {
                     if saved.name == name {
                         namespace.id = saved.id;
                     }
@@ -122,19 +121,32 @@ impl RecordPages<'_> {
     }
 }
 
-struct Row {
+pub(super) struct Row {
     family: u8,
     key: Bytes,
     value: Bytes,
 }
 
 impl Row {
-    fn take(data: &mut Bytes) -> Option<Self> {
+    pub(super) fn take(data: &mut Bytes) -> Option<Self> {
         Some(Self { family: data.try_get_u8().ok()?, key: take_field(data)?, value: take_field(data)? })
     }
 
+    /// The namespace that this row defines, if it is such a row.
+    pub(super) fn to_namespace(&self, sequence: u64) -> Result<Option<Namespace>, ArchiveError> {
+        let is_namespace = self.family == META_FAMILY && self.key.get(8) == Some(&NAMESPACE_KIND);
+        let namespace = is_namespace.then(|| Namespace::decode(&self.value[..]));
+        namespace.transpose().map_err(|_invalid| malformed(sequence))
+    }
+
+    /// The namespace whose data this row is. The keys of all families but the first start with its id.
+    pub(super) fn namespace_id(&self) -> Option<u32> {
+        let id = self.key.first_chunk().filter(|_| self.family != META_FAMILY)?;
+        Some(u32::from_be_bytes(*id))
+    }
+
     fn is_version_in(&self, namespace_id: u32) -> bool {
-        self.family == VERSIONS_FAMILY && self.key.starts_with(&namespace_id.to_be_bytes())
+        self.family == VERSIONS_FAMILY && self.namespace_id() == Some(namespace_id)
     }
 
     fn is_put(&self) -> bool {
@@ -161,6 +173,6 @@ fn take_field(data: &mut Bytes) -> Option<Bytes> {
     (length <= data.len()).then(|| data.split_to(length))
 }
 
-fn malformed(sequence: u64) -> ArchiveError {
+pub(super) fn malformed(sequence: u64) -> ArchiveError {
     ArchiveError::Damaged { sequence, what: "a row is malformed" }
 }

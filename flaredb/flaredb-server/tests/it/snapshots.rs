@@ -4,7 +4,7 @@ use std::{fs, iter};
 
 use flaredb_client::{
     Error, SnapshotChunk, Swap,
-    snapshot_file::{SavedNamespace, Writer},
+    snapshot_file::{Reader, SavedNamespace, Writer, copy_namespaces},
 };
 use flaredb_proto::v1::NamespaceMode;
 use futures::{TryStreamExt as _, stream};
@@ -68,6 +68,30 @@ async fn saved_file_is_scanned_like_the_database() {
     }
     fs::write(&path, &bytes[..bytes.len() / 2]).unwrap();
     assert!(SavedNamespace::open(&path, "notes").is_err());
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reduced_snapshot_restores_only_its_namespaces() {
+    let mut writer = Writer::new(Vec::new()).unwrap();
+    for chunk in sample_snapshot().await {
+        writer.append(&chunk).unwrap();
+    }
+    let (whole, _) = writer.finish().unwrap();
+    let mut reduced = Vec::new();
+
+    copy_namespaces(&whole[..], &mut reduced, |name| name == "sessions").unwrap();
+
+    assert!(reduced.len() < 4_096, "{} bytes", reduced.len());
+    let mut reader = Reader::new(&reduced[..]).unwrap();
+    let chunks: Vec<_> = iter::from_fn(|| reader.next_chunk().unwrap()).collect();
+    let cloud = Cloud::new();
+    let node = cloud.start_single_node().await;
+    let client = cloud.client([&node]);
+    let restored = client.maintenance().restore_snapshot(stream::iter(chunks)).await.unwrap();
+    assert_eq!(restored.namespaces, 1);
+    assert!(client.raw_get("sessions", "s").await.unwrap().record.is_some());
+    assert!(copy_namespaces(&whole[..whole.len() - 1], Vec::new(), |_| false).is_err());
     node.stop().await;
 }
 
