@@ -76,6 +76,23 @@ impl RecoveryApi {
         Ok(Reservation { intent, ids: garbage.ids(), code })
     }
 
+    /// Returns false if the project already has the bucket.
+    async fn insert_bucket(
+        &self,
+        request: &RestoreBucketRequest,
+        record: &mut BucketRecord,
+        quota: Option<Write>,
+    ) -> Result<bool, ObjectError> {
+        let mut change = self.objects.rebind_webhooks(record).await?;
+        change.writes.extend(quota);
+        // The saved envelope names the project file that owns the bucket. A copy belongs to none.
+        let value = match request.bucket == request.saved_name {
+            true => metadata_store::rewrite("record", record, &request.record)?,
+            false => metadata_store::encode(record)?,
+        };
+        self.objects.insert_bucket(&request.bucket, &record.project, value, change).await
+    }
+
     /// Returns whether the project has the bucket. Fails if the name is not available to it.
     async fn owns_name(&self, name: &str, project: &str) -> Result<bool, Status> {
         let catalog = &self.objects.catalog;
@@ -115,7 +132,7 @@ fn parse_head(version: &SavedVersion) -> Result<Head, Status> {
 }
 
 /// Returns the record of a new bucket with the saved settings. Its replication is not restored, because the
-/// target may hold newer objects. Neither are its subscriptions, whose webhooks may be gone.
+/// target may hold newer objects. A copy under another name has no subscriptions.
 fn new_bucket_record(request: &RestoreBucketRequest) -> Result<BucketRecord, Status> {
     let RestoreBucketRequest { bucket, saved_name, .. } = request;
     let mut record: BucketRecord = metadata_store::decode("record", &request.record)
@@ -132,7 +149,10 @@ fn new_bucket_record(request: &RestoreBucketRequest) -> Result<BucketRecord, Sta
             Status::failed_precondition(format!("the bucket's policy does not fit the new name: {error}"))
         })?;
     }
-    Ok(BucketRecord { id: Uuid::now_v7(), replication: None, subscriptions: Vec::new(), ..record })
+    if bucket != saved_name {
+        record.subscriptions.clear();
+    }
+    Ok(BucketRecord { id: Uuid::now_v7(), replication: None, ..record })
 }
 
 fn block_status(error: &BlockError) -> Status {
@@ -205,7 +225,7 @@ impl Recovery for RecoveryApi {
 
     async fn restore_bucket(&self, request: Request<RestoreBucketRequest>) -> Reply<RestoreBucketResponse> {
         let request = self.admit(request)?;
-        let record = new_bucket_record(&request)?;
+        let mut record = new_bucket_record(&request)?;
         if self.owns_name(&request.bucket, &record.project).await? {
             return Ok(Response::new(RestoreBucketResponse { existed: true }));
         }
@@ -220,11 +240,11 @@ impl Recovery for RecoveryApi {
         if !request.quota_record.is_empty() {
             metadata_store::decode::<Quota>("quota_record", &request.quota_record)
                 .map_err(|error| invalid_request("quota_record", chain(&error).to_string()))?;
-            quota = Some(Write::Put { key: keys::quota(record.id), value: request.quota_record });
+            quota = Some(Write::Put { key: keys::quota(record.id), value: request.quota_record.clone() });
         }
         let mut is_new = true;
         if !request.is_trial {
-            let result = self.objects.insert_bucket(&request.bucket, &record, quota).await;
+            let result = self.insert_bucket(&request, &mut record, quota).await;
             is_new = result.map_err(|error| object_status(&error))?;
         }
         Ok(Response::new(RestoreBucketResponse { existed: !is_new }))

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use metadata_store::{Compare, MetadataStore as _, Version, Write};
 use photon_projects::SYSTEM_PROJECT;
 use photon_records::declarations::dry_run;
@@ -66,31 +67,28 @@ impl Objects {
             has_request_limit: true,
             ..settings
         };
-        self.insert_bucket(name, &record, None).await
+        self.insert_bucket(name, &record.project, metadata_store::encode(&record)?, Change::default()).await
     }
 
-    /// Commits a new bucket together with `extra_write`. Returns false if its project already owns the name.
+    /// Commits a new bucket's record together with `change`. Returns false if its project already owns the name.
     pub(crate) async fn insert_bucket(
         &self,
         name: &str,
-        record: &BucketRecord,
-        extra_write: Option<Write>,
+        project: &str,
+        value: Bytes,
+        mut change: Change,
     ) -> Result<bool, ObjectError> {
         let key = keys::bucket(name);
-        let mut change = Change {
-            compares: vec![Compare { key: key.clone(), version: Version::ABSENT }],
-            writes: vec![Write::Put { key, value: metadata_store::encode(record)? }],
-            ..Change::default()
-        };
-        change.writes.extend(extra_write);
-        let error = match self.quota_usage.commit_create(&record.project, Kind::Bucket, &change).await {
+        change.compares.push(Compare { key: key.clone(), version: Version::ABSENT });
+        change.writes.push(Write::Put { key, value });
+        let error = match self.quota_usage.commit_create(project, Kind::Bucket, &change).await {
             Ok(_version) => return Ok(true),
             Err(error @ CommitError::Store(_)) => return Err(error.into()),
             Err(error) => error,
         };
         // Report an existing bucket even if the project has reached its bucket limit.
         match self.catalog.fetch_bucket(name).await? {
-            Some(bucket) if bucket.record.project != record.project => {
+            Some(bucket) if bucket.record.project != project => {
                 Err(ObjectError::BucketNameTaken(name.to_owned()))
             }
             Some(_) => Ok(false),

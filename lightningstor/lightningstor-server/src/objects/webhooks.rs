@@ -126,6 +126,21 @@ impl Objects {
         Err(ObjectError::Contended)
     }
 
+    /// Keeps those subscriptions of a restored bucket whose webhooks exist. The result must be committed with the
+    /// bucket.
+    pub(crate) async fn rebind_webhooks(&self, bucket: &mut BucketRecord) -> Result<Change, ObjectError> {
+        let mut subscriptions = Vec::new();
+        for subscription in std::mem::take(&mut bucket.subscriptions) {
+            let (_, name) = notifications::parse_arn(&subscription.arn, &bucket.account.0)?;
+            if self.store.get(&keys::webhook(&bucket.project, name), Version::ABSENT).await?.is_some() {
+                subscriptions.push(subscription);
+            }
+        }
+        let change = self.bind_webhooks(bucket, &mut subscriptions).await?;
+        bucket.subscriptions = subscriptions;
+        Ok(change)
+    }
+
     /// Looks up the webhook of each subscription, and returns the change that rewrites those webhooks.
     async fn bind_webhooks(
         &self,
