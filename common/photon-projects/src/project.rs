@@ -41,7 +41,7 @@ impl Default for Project {
 
 impl Project {
     /// The system project. No other project's name can contain parentheses.
-    pub(crate) fn system() -> Self {
+    pub fn system() -> Self {
         Self {
             id: SYSTEM_PROJECT.to_owned(),
             name: "(system)".to_owned(),

@@ -1,9 +1,9 @@
 //! The namespaces and budgets of projects.
 
 use flaredb_proto::v1::{
-    CloseProjectRequest, CreateProjectNamespaceRequest, DeleteProjectNamespaceRequest,
-    GetProjectBudgetRequest, GetProjectNamespaceRequest, ListProjectNamespacesRequest, ProjectBudget,
-    ProjectNamespace, ResizeProjectNamespaceRequest, SetProjectBudgetRequest,
+    CloseProjectRequest, CreateProjectNamespaceRequest, DeclaredNamespace, DeleteProjectNamespaceRequest,
+    GetProjectBudgetRequest, GetProjectNamespaceRequest, ListProjectNamespacesRequest, NamespaceChange,
+    ProjectBudget, ProjectNamespace, ResizeProjectNamespaceRequest, SetProjectBudgetRequest,
     project_budgets_client::ProjectBudgetsClient, project_namespaces_client::ProjectNamespacesClient,
 };
 
@@ -32,6 +32,23 @@ impl Projects {
             ProjectNamespacesClient::new(channel).list_project_namespaces(request).await
         };
         self.0.call(CallPolicy::READ, request, send).await.map(|response| response.namespaces)
+    }
+
+    /// Lists a project's namespaces with the project files that created them.
+    pub async fn list_declared(&self, project: &str) -> Result<Vec<DeclaredNamespace>, Error> {
+        let request = ListProjectNamespacesRequest { project: project.to_owned() };
+        let send = |channel, request| async move {
+            ProjectNamespacesClient::new(channel).list_declared_namespaces(request).await
+        };
+        self.0.call(CallPolicy::READ, request, send).await.map(|response| response.namespaces)
+    }
+
+    /// Creates, resizes or deletes a namespace on behalf of a project file.
+    pub async fn change_declared(&self, change: NamespaceChange) -> Result<(), Error> {
+        let send = |channel, request| async move {
+            ProjectNamespacesClient::new(channel).change_declared_namespace(request).await
+        };
+        self.0.call(CallPolicy::ONCE, change, send).await.map(drop)
     }
 
     /// Returns a namespace's full name, size and usage.

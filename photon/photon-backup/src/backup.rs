@@ -14,6 +14,7 @@ pub(crate) mod instances;
 mod job;
 pub(crate) mod location;
 mod mounts;
+pub(crate) mod namespaces;
 pub(crate) mod objects;
 pub(crate) mod ownership;
 pub(crate) mod pace;

@@ -8,6 +8,8 @@
 mod backends;
 mod choice;
 mod credentials;
+mod destination;
+mod differences;
 mod gaps;
 mod identity;
 mod in_place;
@@ -51,6 +53,7 @@ pub const EXAMPLES: &str = "Examples:
   photon restore /mnt/backups --passphrase-file /root/passphrase --dry-run
   photon restore /mnt/backups --passphrase-file /root/passphrase --address 10.0.0.9
   photon restore offsite --backup NAME --bucket photos --as photos-monday
+  photon restore offsite --namespace orders --project closed --as shop/orders
   photon restore /mnt/backups/NAME.tar.age --passphrase-file /root/passphrase
 Run it on a voter of the running cloud, or on a new host before its first `photon up`.";
 /// The node name in a single-node cloud.

@@ -25,6 +25,7 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use super::{
     age, dump, format_time,
     location::Location,
+    namespaces::Namespaces,
     repository::{Reader, Writer},
     stores::{Store, StoreMap, Stores},
 };
@@ -213,9 +214,14 @@ impl Archive {
     }
 
     /// Fetches and unpacks a backup in the workspace.
-    pub(super) async fn open(workspace: &Workspace, file: &Location, passphrase: &str) -> Result<Self> {
+    pub(super) async fn open(
+        workspace: &Workspace,
+        file: &Location,
+        passphrase: &str,
+        namespaces: &Namespaces,
+    ) -> Result<Self> {
         let file = file.open(&workspace.path("fetched")).await?;
-        Self::unpack(file, &workspace.path("unpacked"), passphrase)
+        Self::unpack(file, &workspace.path("unpacked"), passphrase, namespaces)
     }
 
     /// Takes the snapshots and adds the members to a backup in a repository.
@@ -237,17 +243,23 @@ impl Archive {
     }
 
     /// Copies the members from a backup in a repository to the workspace.
-    pub(super) async fn fetch(workspace: &Workspace, reader: &Reader) -> Result<Self> {
+    pub(super) async fn fetch(
+        workspace: &Workspace,
+        reader: &Reader,
+        namespaces: &Namespaces,
+    ) -> Result<Self> {
         let dir = workspace.path("unpacked");
         fs::create_dir(&dir)?;
-        for name in MEMBERS.map(str::to_owned).into_iter().chain(SERVICES.map(dump::file_name)) {
+        for name in member_names(namespaces) {
             let path = format!("{TREE_DIR}/{name}");
-            if reader.entry(&path).await?.is_some() {
-                reader
-                    .save(&path, &dir.join(name))
-                    .await
-                    .with_context(|| format!("{path} cannot be read"))?;
+            if reader.entry(&path).await?.is_none() {
+                continue;
             }
+            let result = match name.as_str() {
+                FLAREDB => namespaces.fetch(reader, &path, &dir.join(name)).await,
+                _ => reader.save(&path, &dir.join(name)).await,
+            };
+            result.with_context(|| format!("{path} cannot be read"))?;
         }
         Self::read(&dir)
     }
@@ -268,13 +280,13 @@ impl Archive {
         self.flaredb.with_file_name(dump::file_name(service))
     }
 
-    fn unpack(file: File, dir: &Path, passphrase: &str) -> Result<Self> {
+    fn unpack(file: File, dir: &Path, passphrase: &str, namespaces: &Namespaces) -> Result<Self> {
         fs::create_dir(dir)?;
         let (mut pipe_reader, pipe_writer) = io::pipe()?;
         let (decrypt_result, extract_result) = run_pipeline(
             || age::decrypt(BufReader::new(file), pipe_writer, passphrase),
             || {
-                let extract_result = extract(&mut pipe_reader, dir);
+                let extract_result = extract(&mut pipe_reader, dir, namespaces);
                 // Drain the pipe: the file is authenticated only once it has been decrypted to the end.
                 io::copy(&mut pipe_reader, &mut io::sink())?;
                 extract_result
@@ -301,13 +313,23 @@ impl Archive {
     }
 }
 
+/// The members that hold the records of these namespaces, or belong to every backup.
+fn member_names(namespaces: &Namespaces) -> Vec<String> {
+    let services = SERVICES.into_iter().filter(|service| namespaces.includes(service.name));
+    MEMBERS.map(str::to_owned).into_iter().chain(services.map(dump::file_name)).collect()
+}
+
 /// Extracts the expected archive members and ignores every other path.
-fn extract(archive: impl io::Read, dir: &Path) -> Result<()> {
-    let mut members = MEMBERS.map(str::to_owned).to_vec();
-    members.extend(SERVICES.map(dump::file_name));
+fn extract(archive: impl io::Read, dir: &Path, namespaces: &Namespaces) -> Result<()> {
+    let members = member_names(namespaces);
     for entry in tar::Archive::new(archive).entries()? {
         let mut entry = entry?;
-        if let Some(name) = members.iter().find(|name| *entry.path_bytes() == *name.as_bytes()) {
+        let Some(name) = members.iter().find(|name| *entry.path_bytes() == *name.as_bytes()) else {
+            continue;
+        };
+        if name == FLAREDB {
+            namespaces.save(entry, &dir.join(name))?;
+        } else {
             io::copy(&mut entry, &mut File::create(dir.join(name))?)?;
         }
     }

@@ -18,6 +18,7 @@ use super::{
     archive::{self, Archive, EXTENSION},
     cloud::Cloud,
     location::Location,
+    namespaces::Namespaces,
     objects, ownership, read_json,
     repository::{Reader, Repository, Snapshot},
     scope::{Gap, Scope},
@@ -182,6 +183,7 @@ impl Source {
         workspace: &Workspace,
         name: Option<&str>,
         passphrase: &str,
+        namespaces: &Namespaces,
     ) -> Result<Archive> {
         let archives = self.archives().await?;
         let is_dir = matches!(&self.location, Location::Local(path) if path.is_dir());
@@ -193,7 +195,7 @@ impl Source {
                 select(archives, name, own_cloud(workspace).as_deref())?[0].name
             ))
         };
-        let archive = Archive::open(workspace, &file, passphrase).await?;
+        let archive = Archive::open(workspace, &file, passphrase, namespaces).await?;
         ensure!(name.is_none_or(|name| name == archive.manifest.name), "it is {}", archive.manifest.name);
         Ok(archive)
     }
@@ -306,7 +308,12 @@ impl Candidates {
     }
 
     /// Unpacks a backup's metadata in the workspace, in place of the previous candidate's.
-    pub(crate) async fn open(&self, workspace: &Workspace, candidate: &Candidate) -> Result<Opened> {
+    pub(crate) async fn open(
+        &self,
+        workspace: &Workspace,
+        candidate: &Candidate,
+        namespaces: &Namespaces,
+    ) -> Result<Opened> {
         objects::remove_scratch(workspace)?;
         let unpacked = workspace.path("unpacked");
         if unpacked.exists() {
@@ -317,10 +324,10 @@ impl Candidates {
         let Some((repository, snapshot)) = self.repository.as_ref().zip(candidate.snapshot.as_ref()) else {
             let archive = if self.source.archives().await?.is_empty() {
                 let name = Some(candidate.name.as_str()).filter(|name| !name.is_empty());
-                self.source.archive(workspace, name, &passphrase).await
+                self.source.archive(workspace, name, &passphrase, namespaces).await
             } else {
                 let file = self.source.location.join(&format!("{}{EXTENSION}", candidate.name));
-                Archive::open(workspace, &file, &passphrase).await
+                Archive::open(workspace, &file, &passphrase, namespaces).await
             };
             let summary = Summary::new(Scope::metadata(), Vec::new());
             return Ok(Opened { archive: archive.with_context(context)?, reader: None, summary, passphrase });
@@ -328,7 +335,7 @@ impl Candidates {
         let reader = repository.read(snapshot).await.with_context(context)?;
         let fetching = async {
             let summary = Summary::read(&reader).await?;
-            let archive = Archive::fetch(workspace, &reader).await?;
+            let archive = Archive::fetch(workspace, &reader, namespaces).await?;
             anyhow::Ok(Opened { archive, reader: Some(reader.clone()), summary, passphrase })
         };
         match fetching.await.with_context(context) {

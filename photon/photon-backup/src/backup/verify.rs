@@ -12,7 +12,9 @@ use super::{
     AccessOptions,
     checks::{ALL_PERCENT, Findings},
     cloud::Cloud,
-    format_time, instances, objects,
+    format_time, instances,
+    namespaces::Namespaces,
+    objects,
     repository::{Damage, Reader, Repository, Share, Snapshot},
     scope::Gap,
     source::{Source, Summary, no_backup, unusable},
@@ -47,7 +49,7 @@ pub(super) async fn run(workspace: &Workspace, verify: Verify) -> Result<()> {
     let passphrase = source.passphrase(&access)?;
     if !source.has_repository().await.with_context(|| unusable(&location))? {
         ensure!(!repair, Misuse("--repair needs a repository".to_owned()));
-        let archive = source.archive(workspace, backup.as_deref(), &passphrase).await;
+        let archive = source.archive(workspace, backup.as_deref(), &passphrase, &Namespaces::All).await;
         let manifest = archive.with_context(|| unusable(&location))?.manifest;
         return report_intact(&manifest.name, manifest.created_unix_ms);
     }

@@ -70,7 +70,7 @@ pub(super) async fn run(
         candidates.list.retain(|candidate| candidate.name == earlier);
     }
     let try_candidate = async |candidate: &Candidate, may_skip: bool| {
-        let backup = Box::pin(candidates.open(workspace, candidate)).await?;
+        let backup = Box::pin(candidates.open(workspace, candidate, &restore.only.namespaces())).await?;
         let manifest = &backup.archive.manifest;
         remark(&format!("using backup {} of {}", manifest.name, format_time(manifest.created_unix_ms)));
         if restore.only.name().is_none() && !restore.dry_run {

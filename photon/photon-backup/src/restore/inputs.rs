@@ -3,7 +3,7 @@
 use anyhow::Result;
 use photon_up::admin::Workspace;
 
-use super::SINGLE_NODE_NAME;
+use super::{SINGLE_NODE_NAME, destination::NewName};
 use crate::{
     backup::{archive::Archive, repository::Reader, scope::Gap, source::Opened, stores::Stores},
     context::Context,
@@ -39,9 +39,9 @@ pub(crate) enum Mode<'a> {
 pub(crate) struct Selection {
     /// The name or ID in the backup.
     pub(crate) name: String,
-    /// The ID of its project, which also exists in the running cloud.
+    /// The ID of its project in the backup.
     pub(crate) project: Option<String>,
-    pub(crate) new_name: Option<String>,
+    pub(crate) new_name: Option<NewName>,
     pub(crate) dry_run: bool,
     pub(crate) yes: bool,
     /// Whether an older backup should be tried before a partial restore from this one.

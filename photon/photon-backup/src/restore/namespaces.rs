@@ -1,6 +1,8 @@
 //! Projects' namespaces in FlareDB. They hold applications' data, so a restore in place leaves them alone, like
 //! the contents of volumes. A namespace is rolled back only by name.
 
+mod settings;
+
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
@@ -8,15 +10,26 @@ use flaredb_client::{
     CommitWithTtlRequest, Error, RdbClient, RecordWithTtl, ScanRequest, ScanWithTtlResponse, WriteWithTtl,
     idempotency_id, write_with_ttl::Op,
 };
-use flaredb_proto::{split_project_namespace, v1::Namespace};
+use flaredb_proto::{
+    split_project_namespace,
+    v1::{Namespace, ProjectNamespace},
+};
 use photon_projects::{Editor, NAMESPACE};
 use photon_runtime::{
     operator::{NonInteractive, confirm},
     output::remark,
 };
 
-use super::{Cloud, Selection, Source, Unsuitable};
-use crate::{backup::stores::Stores, failure::Misuse};
+use self::settings::Settings;
+use super::{
+    Cloud, Selection, Source, Unsuitable,
+    destination::{Destination, Identity},
+    differences, transfer,
+};
+use crate::{
+    backup::{namespaces::Namespaces, stores::Stores},
+    failure::Misuse,
+};
 
 const COMMIT_WRITES_MAX: u32 = 256;
 
@@ -61,11 +74,18 @@ pub(super) async fn preview(backup: &Stores<'_>, live: &Stores<'_>) -> Result<()
 pub(super) async fn restore_one(source: &Source<'_>, cloud: &Cloud<'_>, selection: &Selection) -> Result<()> {
     let backup = &source.records.flaredb;
     let live = &cloud.stores.flaredb;
-    let (project_id, saved) = find(backup, selection).await?;
-    let projects = Editor::new(cloud.stores.open(NAMESPACE.prefix).await?);
-    let project =
-        projects.project(&project_id).await.context("cannot find the backup's project in this cloud")?;
-    let name = selection.new_name.as_deref().unwrap_or(&selection.name);
+    let choice = Namespaces::Database { project_id: selection.project.clone(), name: selection.name.clone() };
+    transfer::load_part(source, &choice)?;
+    let (saved_project_id, saved) = find(backup, selection).await?;
+    let destination = Destination::find(cloud, selection, &saved_project_id, &selection.name).await?;
+    destination.warn_about_secrets("records");
+    let Destination { project, name, identity } = destination;
+    let project_id = project.id;
+    let name = name.as_str();
+    let mut settings = Settings::read(backup, &saved_project_id, &selection.name).await?;
+    if identity != Identity::Same {
+        settings.file.clear();
+    }
     let existing = match live.projects().get(&project_id, name).await {
         Err(Error::NotFound { .. }) => None,
         result => Some(result?),
@@ -75,7 +95,13 @@ pub(super) async fn restore_one(source: &Source<'_>, cloud: &Cloud<'_>, selectio
         Misuse(format!("namespace {name} exists already; choose another name, or delete it"))
     );
     remark(&format!("namespace {name} of project {} gets the backup's {} records", project.name, saved.keys));
+    let fits = |target: &ProjectNamespace| saved.bytes <= target.bytes_max && saved.keys <= target.keys_max;
     if selection.dry_run {
+        if let Some(target) = &existing {
+            let mut expected = Settings::read(live, &project_id, name).await?;
+            expected.bytes_max = if fits(target) { target.bytes_max } else { saved.bytes_max };
+            differences::print(&settings.differences(&expected)?);
+        }
         return Ok(());
     }
     if existing.is_some() {
@@ -83,9 +109,9 @@ pub(super) async fn restore_one(source: &Source<'_>, cloud: &Cloud<'_>, selectio
         confirm(&action, selection.yes, NonInteractive::Refused)?;
     }
     let target = match existing {
-        Some(target) if saved.bytes <= target.bytes_max && saved.keys <= target.keys_max => Ok(target),
+        Some(target) if fits(&target) => Ok(target),
         Some(_) => live.projects().resize(&project_id, name, saved.bytes_max).await,
-        None => live.projects().create(&project_id, name, saved.bytes_max).await,
+        None => settings.create(live, &project_id, name).await,
     };
     let target = target.with_context(|| format!("namespace {name} was not restored"))?.full_name;
     if has_expiring_records(backup, &saved.name).await? {
@@ -97,7 +123,9 @@ pub(super) async fn restore_one(source: &Source<'_>, cloud: &Cloud<'_>, selectio
     let incomplete = || format!("namespace {name} is incomplete; restore it again");
     // Deleting first keeps the namespace within its size.
     write_each(live, &target, live, &target, to_delete).await.with_context(incomplete)?;
-    write_each(backup, &saved.name, live, &target, to_put).await.with_context(incomplete)
+    write_each(backup, &saved.name, live, &target, to_put).await.with_context(incomplete)?;
+    differences::print(&settings.differences(&Settings::read(live, &project_id, name).await?)?);
+    Ok(())
 }
 
 fn to_delete(record: RecordWithTtl) -> WriteWithTtl {

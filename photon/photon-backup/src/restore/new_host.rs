@@ -20,6 +20,7 @@ use crate::{
         self,
         archive::Archive,
         format_time,
+        namespaces::Namespaces,
         source::Opened,
         stores::{StoreMap, Stores},
     },
@@ -48,7 +49,7 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
     let scratch_admin = workspace.scratch()?;
     let scratch = Stores::new(&scratch_admin, StoreMap::new())?;
     let source = Source::new(workspace, backup, &scratch);
-    Box::pin(transfer::load(&source)).await?;
+    Box::pin(transfer::load(&source, &Namespaces::All)).await?;
     policies::warn_of_undeclared(&scratch).await?;
     let lost_nodes = nodes::plan(&source, name, address, restore.workers).await?;
     let expected_gaps = gaps::check(&source, Mode::NewHost, restore).await?;

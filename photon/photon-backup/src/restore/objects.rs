@@ -6,6 +6,7 @@
 mod bucket;
 mod disks;
 mod newer;
+mod settings;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::{Buf as _, BytesMut};

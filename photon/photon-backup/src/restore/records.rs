@@ -10,7 +10,9 @@ use serde_json::Value;
 
 use crate::backup::stores::Stores;
 
-const COMMIT_WRITES_MAX: usize = 100;
+/// See [`photon_records::declarations`].
+const MARKS_FIELD: &str = "declared";
+pub(super) const COMMIT_WRITES_MAX: usize = 100;
 /// A commit has at most this many bytes of values, or one value.
 const COMMIT_BYTES_MAX: usize = 1 << 20;
 
@@ -50,6 +52,20 @@ impl Stored {
         change(&mut record);
         *self = Self::parse(&rewrite(key, &record, &before)?)?;
         Ok(())
+    }
+
+    /// The record's fields.
+    pub(super) fn fields(&self) -> &Value {
+        &self.0["record"]
+    }
+
+    /// The marks of the project file that created the resource, or null.
+    pub(super) fn marks(&self) -> &Value {
+        &self.0[MARKS_FIELD]
+    }
+
+    pub(super) fn set_marks(&mut self, marks: Value) {
+        self.0[MARKS_FIELD] = marks;
     }
 
     /// Replaces a field with that of another record. Both must have been decoded as the same type.

@@ -7,12 +7,13 @@ use photon_projects::{EditError, Editor, NAMESPACE};
 use photon_up::admin::Workspace;
 
 use super::{
-    Cloud, DRY_RUN_RESULT, Restore, Selection, Source, Unsuitable, gaps, instances, namespaces, objects,
-    transfer, zones,
+    Cloud, DRY_RUN_RESULT, Restore, Selection, Source, Unsuitable, destination::NewName, gaps, instances,
+    namespaces, objects, transfer, zones,
 };
 use crate::{
     backup::{
         RESTORE_JOURNAL,
+        namespaces::Namespaces,
         source::Opened,
         stores::{StoreMap, Stores},
     },
@@ -41,14 +42,31 @@ pub(super) struct ResourceOptions {
     /// The project that owns the resource in the backup. Default: the selected project.
     #[arg(long, value_name = "NAME", requires = "resource")]
     project: Option<String>,
-    /// Restore the resource as a copy with this name.
-    #[arg(long = "as", value_name = "NAME", requires = "resource")]
-    new_name: Option<String>,
+    /// Restore the resource as a copy with this name. With PROJECT, into that project and without its grants
+    /// and keys.
+    #[arg(long = "as", value_name = "[PROJECT/]NAME", requires = "resource")]
+    new_name: Option<NewName>,
 }
 
 impl ResourceOptions {
     pub(super) fn name(&self) -> Option<&str> {
         [&self.bucket, &self.zone, &self.instance, &self.namespace].into_iter().find_map(Option::as_deref)
+    }
+
+    /// The namespaces of the backup that the restore may need.
+    pub(super) fn namespaces(&self) -> Namespaces {
+        if self.bucket.is_some() {
+            Namespaces::Service(lightningstor_records::layout::NAMESPACE)
+        } else if self.zone.is_some() {
+            Namespaces::Service(flashdns_records::layout::NAMESPACE)
+        } else if let Some(name) = self.namespace.clone() {
+            Namespaces::Database { project_id: None, name }
+        } else if self.instance.is_some() {
+            // The records of an instance are saved with its disks.
+            Namespaces::ProjectsOnly
+        } else {
+            Namespaces::All
+        }
     }
 }
 
@@ -70,11 +88,16 @@ pub(super) async fn run(
     let scratch_admin = workspace.scratch()?;
     let scratch = Stores::new(&scratch_admin, StoreMap::new())?;
     let source = Source::new(workspace, backup, &scratch);
-    Box::pin(transfer::load(&source)).await?;
-    gaps::print(gaps::UNSAVED, source.unsaved);
     let options = &restore.only;
+    if options.namespace.is_some() {
+        // Many projects may have a namespace with this name.
+        transfer::load_part(&source, &Namespaces::ProjectsOnly)?;
+    } else {
+        Box::pin(transfer::load(&source, &options.namespaces())).await?;
+    }
+    gaps::print(gaps::UNSAVED, source.unsaved);
     let project = match options.project.as_deref().or_else(|| selected_project()) {
-        Some(project) => Some(resolve_project(&scratch, &live, project).await?),
+        Some(project) => Some(resolve_project(&scratch, project).await?),
         None => None,
     };
     let selection = Selection {
@@ -85,7 +108,7 @@ pub(super) async fn run(
         yes: restore.yes,
         may_skip: may_skip && !restore.allow_incomplete,
     };
-    let restored = options.new_name.as_deref().unwrap_or(name);
+    let restored = options.new_name.as_ref().map_or(name, |new_name| &new_name.name);
     let mut success = format!("Restored {restored}.");
     let mut hints = Vec::new();
     let gaps = if options.bucket.is_some() {
@@ -111,16 +134,13 @@ pub(super) async fn run(
     gaps::conclude(&gaps, restore.allow_incomplete, &success, &hints)
 }
 
-/// Returns the project's ID. Its name may belong to another project by now.
-async fn resolve_project(backup: &Stores<'_>, live: &Stores<'_>, name: &str) -> Result<String> {
-    let earlier = Editor::new(backup.open(NAMESPACE.prefix).await?);
-    let project = match earlier.project(name).await.context("cannot find the project in the backup") {
+/// Returns the ID that the project has in the backup.
+async fn resolve_project(backup: &Stores<'_>, name: &str) -> Result<String> {
+    let projects = Editor::new(backup.open(NAMESPACE.prefix).await?);
+    match projects.project(name).await.context("cannot find the project in the backup") {
         Err(error) if matches!(error.downcast_ref(), Some(EditError::Missing { .. })) => {
-            return Err(Unsuitable::because(error));
+            Err(Unsuitable::because(error))
         }
-        result => result?,
-    };
-    let current = Editor::new(live.open(NAMESPACE.prefix).await?);
-    current.project(&project.id).await.context("cannot find the backup's project in this cloud")?;
-    Ok(project.id)
+        result => Ok(result?.id),
+    }
 }

@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fs::{self, File},
     path::{Path, PathBuf},
 };
 
@@ -21,10 +22,12 @@ use super::{Source, namespaces};
 use crate::backup::{
     archive::Archive,
     dump,
+    namespaces::Namespaces,
     stores::{Store, StoreMap, Stores, connect_chainfire},
 };
 
 const PREPARED_SNAPSHOT: &str = "prepared";
+const REDUCED_SNAPSHOT: &str = "reduced";
 
 /// The current stores, and the migration state that directs services to them. A restore preserves both.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -74,12 +77,21 @@ pub(super) type Targets = Vec<(Namespace, Box<dyn RestoreTarget>)>;
 /// The services that keep their current records, with the reason.
 pub(super) type Skipped = BTreeMap<&'static str, &'static str>;
 
-/// Loads the whole backup into the source's scratch database, only to be read there.
-pub(super) async fn load(source: &Source<'_>) -> Result<()> {
+/// Fills the source's scratch database with only some of the unpacked namespaces, none of them a service's.
+pub(super) fn load_part(source: &Source<'_>, namespaces: &Namespaces) -> Result<()> {
+    let file = source.workspace.path(REDUCED_SNAPSHOT);
+    namespaces.save(File::open(&source.archive.flaredb)?, &file)?;
+    source.records.admin.replace_records(&file)?;
+    Ok(fs::remove_file(file)?)
+}
+
+/// Loads the backup into the source's scratch database, only to be read there. `unpacked` are the namespaces that
+/// it was opened with.
+pub(super) async fn load(source: &Source<'_>, unpacked: &Namespaces) -> Result<()> {
     let Source { workspace, archive, records, .. } = *source;
     records.admin.snapshot("flaredb", "restore", &archive.flaredb)?;
     let mut snapshot = None;
-    for service in SERVICES {
+    for service in SERVICES.into_iter().filter(|service| unpacked.includes(service.name)) {
         let mut file = archive.dump(service);
         match archive.store_of(service, records).await? {
             Store::Flaredb => continue,

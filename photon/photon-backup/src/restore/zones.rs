@@ -2,6 +2,7 @@
 //!
 //! Serials only rise, and a zone that still exists keeps its current keys and secondaries.
 
+mod marks;
 mod single;
 #[cfg(test)]
 mod tests;

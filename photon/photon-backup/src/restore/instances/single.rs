@@ -2,7 +2,6 @@
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use photon_client::reporter::Reporter;
-use photon_projects::{Editor, NAMESPACE};
 use photon_runtime::{
     operator::{NonInteractive, confirm},
     output::remark,
@@ -23,7 +22,10 @@ use crate::{
     },
     connect::PlasmaVmc,
     failure::Misuse,
-    restore::{Cloud, Selection, Source, Unsuitable},
+    restore::{
+        Cloud, Selection, Source, Unsuitable,
+        destination::{Destination, Identity},
+    },
     vm,
 };
 
@@ -32,7 +34,6 @@ pub(crate) async fn restore_one(
     cloud: &Cloud<'_>,
     selection: &Selection,
 ) -> Result<Vec<Gap>> {
-    ensure!(selection.new_name.as_deref() != Some(""), Misuse("--as needs a name".to_owned()));
     let reader = source.reader.context("this backup has only metadata, and no disks")?;
     let (kind, id, manifest) = find(reader, selection).await?;
     let subject = kind.subject(&manifest.name, &id);
@@ -43,14 +44,15 @@ pub(crate) async fn restore_one(
             return Err(Unsuitable::because(error));
         }
     }
-    let projects = Editor::new(cloud.stores.open(NAMESPACE.prefix).await?);
-    let project = projects
-        .project(&manifest.project)
-        .await
-        .context("cannot find the backup's project in this cloud")?;
+    let Destination { project, name, identity } =
+        Destination::find(cloud, selection, &manifest.project, &manifest.name).await?;
+    ensure!(
+        identity != Identity::Foreign,
+        Misuse("an instance or volume can be restored only into its own project".to_owned())
+    );
     let mut spec = upload::new_spec(&id, &manifest.disks)?;
     spec.description = manifest.description.to_string();
-    spec.new_name = selection.new_name.clone().unwrap_or_default();
+    spec.new_name = if selection.new_name.is_some() { name } else { String::new() };
     let nodes = Nodes::read(cloud.stores).await?;
     let RestoreOutcome { node, replaces, notes, .. } =
         check(&nodes, &spec).await.with_context(|| format!("{subject} cannot be restored"))?;

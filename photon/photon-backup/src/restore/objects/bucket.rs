@@ -4,12 +4,15 @@ use std::cell::RefCell;
 
 use anyhow::{Context as _, Result, anyhow};
 use lightningstor_proto::v1::{RestoreBucketRequest, RestoreVersionRequest, RestoreVersionResponse};
-use lightningstor_records::keys;
 use metadata_store::MetadataStore;
 use photon_runtime::output::remark;
 use tonic::Status;
 
-use super::{NOWHERE, find_lost, open, restore_each, versions, write_blocks};
+use super::{
+    NOWHERE, find_lost, open, restore_each,
+    settings::{self, Settings},
+    versions, write_blocks,
+};
 use crate::{
     backup::{
         objects::{
@@ -20,13 +23,18 @@ use crate::{
         },
         scope::Gap,
     },
-    restore::{Cloud, Selection, Source, Unsuitable, replication},
+    restore::{
+        Cloud, Selection, Source, Unsuitable,
+        destination::{Destination, Identity},
+        differences, replication,
+    },
 };
 
 struct Restorer<'a> {
     source: &'a Source<'a>,
     client: Client,
     destination: Bucket,
+    identity: Identity,
     totals: RefCell<Totals>,
 }
 
@@ -59,14 +67,19 @@ pub(in crate::restore) async fn restore_one(
     let bucket = bucket.ok_or_else(|| {
         Unsuitable::because(Status::not_found(format!("the backup has no bucket {:?}", selection.name)))
     })?;
-    let name = selection.new_name.as_ref().unwrap_or(&bucket.name);
+    let destination = Destination::find(cloud, selection, &bucket.project, &bucket.name).await?;
+    let Destination { project, name, identity } = &destination;
+    destination.warn_about_secrets("objects");
+    let saved = Settings::read(&*store, &bucket.name).await?;
+    let settings = saved.adapted(&destination)?;
     let restorer = Restorer {
         source,
         client: Client::new(&cloud.context()?)?,
-        destination: Bucket { name: name.clone(), ..bucket.clone() },
+        destination: Bucket { name: name.clone(), project: project.id.clone(), id: bucket.id },
+        identity: *identity,
         totals: RefCell::default(),
     };
-    let exists = restorer.create(&*store, &bucket, true).await.context("nothing was changed")?;
+    let exists = restorer.create(&settings, &bucket, true).await.context("nothing was changed")?;
     let width = shard_width(source.reader, &bucket).await?;
     let gaps = restorer.unavailable(&*store, &bucket, width).await?;
     // For a few lost objects, an older backup would give up all newer ones.
@@ -81,12 +94,21 @@ pub(in crate::restore) async fn restore_one(
         }
         false => format!("The backup has {count}. Bucket {name} is created with its saved settings."),
     });
+    let live = cloud.stores.open(PREFIX).await?;
+    let left_behind = settings::left_behind(source.records, &*live, &bucket, *identity).await?;
+    let print_differences = |restored: &Settings| {
+        let mut listed = saved.differences(restored, *identity, exists)?;
+        listed.extend_from_slice(&left_behind);
+        differences::print(&listed);
+        anyhow::Ok(())
+    };
     if selection.dry_run {
+        print_differences(&if exists { Settings::read(&*live, name).await? } else { settings })?;
         return Ok(Differences { gaps, has_later_changes: false });
     }
     gaps.iter().for_each(|gap| remark(&format!("Warning: {gap}")));
     replication::hint(&replication::pause_bucket(cloud.stores, name).await?).inspect(|hint| remark(hint));
-    restorer.create(&*store, &bucket, false).await?;
+    restorer.create(&settings, &bucket, false).await?;
     let mut failures = Failures::default();
     for pass in passes {
         let restore = async |path: &str, item: Item| restorer.restore(path, &item).await;
@@ -94,6 +116,7 @@ pub(in crate::restore) async fn restore_one(
     }
     let Totals { added, repaired, superseded } = restorer.totals.into_inner();
     remark(&format!("added {}, and repaired {repaired}", versions(added)));
+    print_differences(&Settings::read(&*live, name).await?)?;
     let superseded = superseded.into_gaps(&bucket);
     superseded.iter().for_each(|gap| remark(&gap.to_string()));
     Ok(Differences { gaps: failures.into_gaps(&bucket), has_later_changes: !superseded.is_empty() })
@@ -101,12 +124,12 @@ pub(in crate::restore) async fn restore_one(
 
 impl Restorer<'_> {
     /// Creates the destination. Returns true if it already exists.
-    async fn create(&self, store: &dyn MetadataStore, bucket: &Bucket, is_trial: bool) -> Result<bool> {
+    async fn create(&self, settings: &Settings, bucket: &Bucket, is_trial: bool) -> Result<bool> {
         let request = RestoreBucketRequest {
             bucket: self.destination.name.clone(),
             saved_name: bucket.name.clone(),
-            record: records::get(store, &keys::bucket(&bucket.name)).await?.unwrap_or_default(),
-            quota_record: records::get(store, &keys::quota(bucket.id)).await?.unwrap_or_default(),
+            record: settings.record.to_bytes().into(),
+            quota_record: settings.quota.clone(),
             is_trial,
         };
         let response = self
@@ -154,8 +177,14 @@ impl Restorer<'_> {
     }
 
     async fn restore(&self, path: &str, item: &Item) -> Result<()> {
-        let version = Some(item.to_proto(&self.destination));
-        let request = RestoreVersionRequest { version, is_current: item.is_current, reservation: None };
+        let mut version = item.to_proto(&self.destination);
+        if self.identity == Identity::Foreign {
+            let mut head = item.head()?;
+            head.details.acl = None;
+            version.head = head.encode();
+        }
+        let request =
+            RestoreVersionRequest { version: Some(version), is_current: item.is_current, reservation: None };
         let mut response = self.send(request.clone()).await?;
         if !response.head.is_empty() {
             let target = records::decode_head(&response.head)?;

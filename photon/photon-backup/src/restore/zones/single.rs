@@ -18,7 +18,7 @@ use photon_runtime::{
 };
 use tonic::Code;
 
-use super::{Zone, capture, project, read_zones};
+use super::{Zone, capture, marks, project, read_zones};
 use crate::{
     backup::{scope::Gap, stores::Stores},
     connect::FlashDns,
@@ -56,6 +56,10 @@ pub(crate) async fn restore_one(
         live.is_none_or(|live| project(live) == project(&saved)),
         "zone {name} has another owner now; delete it, or return it with: photon dns zone assign"
     );
+    if let Some(id) = project(&saved) {
+        let projects = Editor::new(cloud.stores.open(NAMESPACE.prefix).await?);
+        projects.project(id).await.context("cannot find the backup's project in this cloud")?;
+    }
     let mut warnings =
         zone.prepare(&key, Some(&current), source.archive.manifest.created_unix_ms, unix_ms())?;
     let (record, settings) = zone.decode(&key)?;
@@ -97,6 +101,10 @@ pub(crate) async fn restore_one(
     };
     let response = result.with_context(|| format!("zone {name} was not restored"))?;
     response.notes.iter().for_each(|note| remark(note));
+    let result = Box::pin(marks::restore(source.records, cloud.stores, &key, &zone.stored)).await;
+    result.with_context(|| {
+        format!("zone {name} is restored, but not its project file's claim; restore it again")
+    })?;
     Ok(Vec::new())
 }
 
