@@ -22,3 +22,15 @@ pub(super) async fn random_projects_survive_export_and_apply(run: Run) -> Result
 pub(super) async fn killed_apply_is_finished_by_a_repeat(run: Run) -> Result<()> {
     script(run, "project_files/kills.sh").await
 }
+
+pub(super) async fn member_of_a_deleted_instance_heals(run: Run) -> Result<()> {
+    script(run, "project_files/broken_members.sh").await
+}
+
+pub(super) async fn restored_resources_match_their_random_file(run: Run) -> Result<()> {
+    run_script(run.dir.clone(), "project_files/restores.sh", vec![("SEED", run.seed.to_string())]).await
+}
+
+pub(super) async fn deleted_project_is_restored_into_another(run: Run) -> Result<()> {
+    script(run, "project_files/other_projects.sh").await
+}

@@ -47,6 +47,16 @@ key_of_instance() {
     n1/bin/flaredb get --raw plasmavmc "$key" | jq -er '.record.first_boot.user_data | @base64d' | sed -n 's/^key=//p'
 }
 
+# back_up: makes a full backup, from which `restore OPTIONS...` takes a resource of the project shop.
+back_up() {
+    if mkdir nas 2> /dev/null; then
+        echo 'correct horse battery' > passphrase
+        photon backup target add nas "$PWD/nas" --passphrase-file passphrase --data n1
+    fi
+    photon backup create nas --data n1
+}
+restore() { photon restore nas --project shop --data n1 --yes "$@"; }
+
 # prepare OPERATOR...: gives the project shop a database budget and an external network.
 prepare() {
     "$@" project limit shop --db-space 16M
