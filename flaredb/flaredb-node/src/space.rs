@@ -3,7 +3,8 @@
 //!
 //! A node polls its disk several times a second. Below `storage.space_low_bytes` it is *short of space*. A
 //! leader then transfers leadership to a voter with free space, and rejects writes that need space if no
-//! quorum has any. In normal operation, therefore, neither the log nor RocksDB hits a full disk.
+//! quorum has any. The writes that it has already admitted must still be flushed while RocksDB compacts, so it
+//! lends them its [`ballast`] if the free space may not suffice.
 //!
 //! If another process fills the disk, the node releases its [`ballast`] so that it can store the writes it
 //! has already admitted. If that space runs out too, the log waits and no flush is started, because RocksDB
@@ -52,6 +53,8 @@ const COMPACTION_PAUSE_MIN: Duration = Duration::from_secs(5);
 const COMPACTION_PAUSE_FACTOR: u32 = 3;
 /// The headroom that a flush needs beyond its own bytes, including concurrent writes.
 const FLUSH_MARGIN_BYTES: u64 = 8 << 20;
+/// Unflushed data may need this multiple of its size, because a compaction rewrites each new file.
+const FLUSH_SPACE_FACTOR: u64 = 2;
 /// The ballast takes at most a sixth of the disk.
 const BALLAST_DISK_DIVISOR: u64 = 6;
 /// Disks below this size are compacted in small steps, and additionally when they are short of space. On
@@ -142,6 +145,11 @@ impl Disk {
         free_bytes < if was_short { self.recovery_bytes() } else { self.low_bytes }
     }
 
+    /// Returns the free space below which the ballast is released.
+    fn release_bytes(&self) -> u64 {
+        self.low_bytes / 4
+    }
+
     /// Returns the free space at which a disk that was short recovers.
     fn recovery_bytes(&self) -> u64 {
         self.low_bytes.saturating_add(self.low_bytes / 4)
@@ -173,12 +181,15 @@ impl SpaceMonitor {
         let mut ballast = Ballast::new(&self.disk.dir, self.disk.ballast_bytes());
         let mut compactor = Compactor::default();
         loop {
-            let was_held = ballast.is_held();
+            let was_reserved = ballast.is_reserved();
             ballast = self.adjust_ballast(ballast).await;
             // Space released from the ballast must not be used for new writes.
-            is_short |= was_held && !ballast.is_held();
-            let shortage = self.shortage_reason(is_short);
+            is_short |= was_reserved && !ballast.is_reserved();
+            let shortage = self.shortage_reason(is_short, ballast.lent_bytes());
             is_short = shortage.is_some();
+            if is_short && ballast.is_held() {
+                self.lend_ballast_if_needed(&mut ballast);
+            }
             self.space.set_short(is_short);
             if is_short && !self.is_blocked() && self.disk.is_small() {
                 compactor.tick(&self.free_space, &self.state).await;
@@ -205,8 +216,9 @@ impl SpaceMonitor {
         let Ok(DiskUsage { free_bytes, .. }) = self.disk.usage() else { return ballast };
         let repair = self.quarantine.repair();
         let may_rebuild = repair.is_damaged(Part::State) && repair.raft_dir().has_peers();
-        let is_full = free_bytes < self.disk.low_bytes / 4 || self.is_blocked();
-        if ballast.is_held() && (is_full || may_rebuild) {
+        let unreserved_bytes = free_bytes.saturating_sub(ballast.lent_bytes());
+        let is_full = unreserved_bytes < self.disk.release_bytes() || self.is_blocked();
+        if ballast.is_reserved() && (is_full || may_rebuild) {
             if is_full {
                 tracing::warn!(free_bytes, "the disk is full; releasing the reserved space");
             }
@@ -230,13 +242,29 @@ impl SpaceMonitor {
         allocation.await.unwrap_or_else(|_join_error| Ballast::new(&dir, bytes))
     }
 
+    /// Lends the ballast if the unflushed data may not fit. Waiting until the disk is nearly full is too late:
+    /// a flush and a compaction can fill it between two polls, and after a failed flush RocksDB rejects all
+    /// writes, including deletes, for at least five seconds.
+    fn lend_ballast_if_needed(&self, ballast: &mut Ballast) {
+        let Ok(DiskUsage { free_bytes, .. }) = self.disk.usage() else { return };
+        let Ok(unflushed_bytes) = self.state.unflushed_bytes() else { return };
+        let spare_bytes = free_bytes.saturating_sub(self.disk.release_bytes());
+        if spare_bytes >= unflushed_bytes.saturating_mul(FLUSH_SPACE_FACTOR) {
+            return;
+        }
+        match ballast.lend() {
+            Ok(()) => tracing::info!(free_bytes, unflushed_bytes, "using the reserved space for a flush"),
+            Err(error) => tracing::warn!(%error, "could not release the reserved space"),
+        }
+    }
+
     /// Whether the log or the database is already blocked on a full disk.
     fn is_blocked(&self) -> bool {
         self.space.log_waits() || self.free_space.is_state_blocked()
     }
 
-    /// Returns why this node is short of space, or `None` if it is not.
-    fn shortage_reason(&self, was_short: bool) -> Option<String> {
+    /// Returns why this node is short of space, or `None` if it is not. `lent_bytes` do not count as free.
+    fn shortage_reason(&self, was_short: bool, lent_bytes: u64) -> Option<String> {
         // The kernel reports exhausted inodes and exhausted blocks with the same error.
         if self.is_blocked() && self.disk.lacks_inodes() {
             let dir = self.disk.dir.display();
@@ -253,9 +281,8 @@ impl SpaceMonitor {
         match self.disk.usage() {
             Ok(usage) => {
                 self.metrics.disk(usage);
-                self.disk
-                    .is_short(usage.free_bytes, was_short)
-                    .then(|| self.shortage_message(usage.free_bytes))
+                let free_bytes = usage.free_bytes.saturating_sub(lent_bytes);
+                self.disk.is_short(free_bytes, was_short).then(|| self.shortage_message(free_bytes))
             }
             Err(error) => {
                 tracing::warn!(folder = %self.disk.dir.display(), %error, "cannot determine the free disk space");

@@ -2,6 +2,9 @@
 //!
 //! Rejecting writes early does not help if another process fills the disk. The node must still flush the
 //! writes it has admitted and persist its votes, and it uses the ballast's blocks for that.
+//!
+//! The node's own flush and compaction can also outgrow the reserve. The ballast is then *lent* to them: the
+//! file is deleted, but its blocks do not count as free for new writes.
 
 use std::{
     fs::{self, File},
@@ -15,6 +18,7 @@ pub(super) struct Ballast {
     file: PathBuf,
     bytes: u64,
     held: bool,
+    lent: bool,
 }
 
 impl Ballast {
@@ -30,7 +34,7 @@ impl Ballast {
         {
             tracing::warn!(%error, file = %file.display(), "a ballast of another size could not be removed");
         }
-        Self { file, bytes, held }
+        Self { file, bytes, held, lent: false }
     }
 
     /// Whether the file is allocated.
@@ -40,6 +44,16 @@ impl Ballast {
 
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// Returns the size of the ballast while it is lent, and otherwise 0.
+    pub(super) fn lent_bytes(&self) -> u64 {
+        if self.lent { self.bytes } else { 0 }
+    }
+
+    /// Whether the ballast is held or lent.
+    pub(super) fn is_reserved(&self) -> bool {
+        self.held || self.lent
     }
 
     /// Allocates the file. This can block for a long time if the file system cannot reserve space without
@@ -58,11 +72,20 @@ impl Ballast {
             drop(fs::remove_file(&self.file));
         }
         self.held = result.is_ok();
+        self.lent &= !self.held;
         result
+    }
+
+    /// Deletes the file, but keeps its blocks reserved until the next allocation or release.
+    pub(super) fn lend(&mut self) -> io::Result<()> {
+        self.release()?;
+        self.lent = true;
+        Ok(())
     }
 
     /// Deletes the file to free its blocks.
     pub(super) fn release(&mut self) -> io::Result<()> {
+        self.lent = false;
         if !self.held {
             return Ok(());
         }
