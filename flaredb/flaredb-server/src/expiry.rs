@@ -8,16 +8,20 @@ use std::{
 
 use flaredb_engine::ExpiryTimer;
 use nix::time::{ClockId, clock_gettime};
-use photon_runtime::aligned_interval;
+use photon_runtime::{Condition, aligned_interval};
 use tokio::time::Instant;
 
 use crate::{region::Region, status::RequestError};
 
 /// With this environment variable, no time passes for records. A restore sets it for the processes that it runs.
 const HOLD_VARIABLE: &str = "PHOTON_HOLD_EXPIRY";
+/// Ticks that fail for this long are reported. An election or a burst of writes is shorter.
+const OUTAGE_MIN: Duration = Duration::from_secs(5);
+const FIX: &str = "check this node's disk and log, and that a majority of the voters is reachable; expiry resumes by itself";
 
-/// Makes records expire while this node leads `region`. Runs until the future is dropped.
-pub(crate) async fn run(region: Arc<Region>) {
+/// Makes records expire while this node leads `region`, and warns through `notice` while that keeps failing.
+/// Runs until the future is dropped.
+pub(crate) async fn run(region: Arc<Region>, notice: Condition) {
     if std::env::var_os(HOLD_VARIABLE).is_some() {
         tracing::info!("records do not expire, because {HOLD_VARIABLE} is set");
         return std::future::pending().await;
@@ -25,23 +29,68 @@ pub(crate) async fn run(region: Arc<Region>) {
     let mut rounds = aligned_interval(ExpiryTimer::PERIOD);
     let mut timer = ExpiryTimer::new(RandomState::new().hash_one(()));
     let mut clock = SteadyClock::start();
+    let mut outage = Outage::new(notice);
     loop {
         rounds.tick().await;
+        if outage.is_active() && !has_work(&region) {
+            outage.end();
+        }
         while region.group.leads() {
             let Some(command) = timer.next_command(&region.state, || clock.read()) else { break };
             let started = Instant::now();
             if let Err(error) = region.propose_tick(command).await {
-                log_failure(region.id, &error);
+                outage.record_failure(started, &error);
                 break;
             }
+            outage.end();
             flaredb_node::pause_after_heavy_command(started.elapsed()).await;
         }
     }
 }
 
-fn log_failure(region: u64, error: &RequestError) {
-    if !matches!(error, RequestError::NotLeader { .. } | RequestError::Indeterminate) {
-        tracing::debug!(region, %error, "an expiry tick failed; the next round will retry");
+/// Whether this node is responsible for any record that expires.
+fn has_work(region: &Region) -> bool {
+    region.group.leads() && region.state.namespaces().iter().any(|info| info.expiring_records() > 0)
+}
+
+/// Tracks consecutive failed ticks, and warns the operator once they have lasted for [`OUTAGE_MIN`].
+struct Outage {
+    notice: Condition,
+    /// When the first of the failed ticks was proposed.
+    since: Option<Instant>,
+    is_reported: bool,
+}
+
+impl Outage {
+    fn new(notice: Condition) -> Self {
+        Self { notice, since: None, is_reported: false }
+    }
+
+    fn is_active(&self) -> bool {
+        self.since.is_some()
+    }
+
+    fn record_failure(&mut self, proposed_at: Instant, error: &RequestError) {
+        let since = *self.since.get_or_insert(proposed_at);
+        if since.elapsed() < OUTAGE_MIN {
+            tracing::debug!(%error, "an expiry tick failed; the next round will retry");
+            return;
+        }
+        if !self.is_reported {
+            tracing::warn!(%error, "records do not expire, because the leader's ticks keep failing");
+        }
+        self.is_reported = true;
+        self.notice
+            .warn(format!("records do not expire, because the leader's ticks keep failing: {error}"), FIX);
+    }
+
+    fn end(&mut self) {
+        if self.is_reported {
+            tracing::info!("expiry ticks no longer fail");
+            self.notice.ok();
+        }
+        self.since = None;
+        self.is_reported = false;
     }
 }
 
@@ -77,7 +126,32 @@ fn limit_step(monotonic: Duration, hardware: Option<Duration>) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use photon_runtime::{Health, health::Warning};
+    use tokio::time::advance;
+
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_uninterrupted_failures_are_reported() {
+        let health = Health::default();
+        let reason = || health.readiness().conditions["expiry"].reason.clone();
+        let mut outage = Outage::new(health.notice("expiry"));
+        let error = RequestError::Indeterminate;
+
+        outage.record_failure(Instant::now(), &error);
+        advance(OUTAGE_MIN).await;
+        outage.end();
+        outage.record_failure(Instant::now(), &error);
+        assert_eq!(reason(), None);
+
+        advance(OUTAGE_MIN).await;
+        outage.record_failure(Instant::now(), &error);
+        assert!(Warning::parse(&reason().unwrap()).unwrap().problem.ends_with(&error.to_string()));
+        assert!(health.readiness().is_ready());
+
+        outage.end();
+        assert_eq!(reason(), None);
+    }
 
     #[test]
     fn drift_correction_counts_and_catching_up_does_not() {

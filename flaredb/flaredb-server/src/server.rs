@@ -162,7 +162,7 @@ fn start_background_tasks(node: &Arc<Node>, config: &Config, context: &Context) 
         background.audit(schedule);
         let cleanup = leader::run_compaction(Arc::clone(node), Arc::clone(region), config.storage());
         context.tasks.spawn_critical("history", until(context.tasks.shutdown(), cleanup));
-        let expiry = expiry::run(Arc::clone(region));
+        let expiry = expiry::run(Arc::clone(region), context.health.notice("expiry"));
         context.tasks.spawn_critical("expiry", until(context.tasks.shutdown(), expiry));
     }
     let monitor = capacity::monitor(Arc::clone(node), context.health.notice("capacity"));

@@ -297,6 +297,37 @@ async fn deleting_namespaces_reclaims_space_on_full_disk() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
+async fn ballast_is_lent_to_unflushed_writes_but_not_to_new_ones() {
+    let cloud = Cloud::new();
+    let disk = Disk::of_mib(400);
+    let node = start(&cloud, &disk, 1, &[free_address()], 64 << 20).await;
+    wait_until_ready(&node).await;
+    let client = cloud.client([&node]);
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
+    let ballast = disk.path().join("data/ballast");
+    assert!(ballast.exists());
+    // Too little to trigger a flush. The values compress, so a later flush does not change the free space.
+    for number in 0..30 {
+        client.cas_put("notes", number.to_string(), vec![7; 900 << 10], 0).await.unwrap();
+    }
+
+    disk.fill_except(56 << 20);
+
+    let reason = wait_for_low_space(&node).await;
+    assert!(!ballast.exists());
+    // This would be enough for writes if it did not include the ballast's blocks.
+    disk.fill_except(100 << 20);
+    wait_for("the node has polled again", async || (wait_for_low_space(&node).await != reason).then_some(()))
+        .await;
+    assert!(matches!(put(&client, "meanwhile").await, Err(Error::NoSpace { .. })));
+    disk.free();
+    assert_writes_resume(&client, Instant::now()).await;
+    assert!(ballast.exists());
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn log_and_database_recover_from_enospc_without_loss() {
     let cloud = Cloud::new();
     let disk = Disk::of_mib(160);
@@ -367,6 +398,32 @@ async fn node_shuts_down_on_full_disk() {
     stop.cancel();
     node.stop().await;
     writers.join_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
+async fn stopped_expiry_is_reported_until_it_resumes() {
+    let cloud = Cloud::new();
+    let disk = Disk::of_mib(100);
+    let node = start(&cloud, &disk, 1, &[free_address()], 0).await;
+    wait_until_ready(&node).await;
+    let client = cloud.client([&node]);
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
+    client.cas_put_with_ttl("notes", "lock", "v", 0, Duration::from_secs(3_600)).await.unwrap();
+    let warning = async || node.process.health().readiness().conditions["expiry"].reason.clone();
+    assert_eq!(warning().await, None);
+
+    disk.fill();
+    let stop = CancellationToken::new();
+    let (writers, _rejections) = spawn_writers(&client, 1, &stop);
+
+    let reason = wait_for("the node warns", warning).await;
+    assert!(reason.starts_with("warning: records do not expire"), "{reason}");
+    stop.cancel();
+    disk.free();
+    wait_for("the warning ends", async || warning().await.is_none().then_some(())).await;
+    writers.join_all().await;
+    node.stop().await;
 }
 
 async fn leader_index(client: &RdbClient) -> usize {

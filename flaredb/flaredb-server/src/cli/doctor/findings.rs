@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use flaredb_node::Mib;
 use flaredb_proto::v1::{ExamineResponse, RegionStatus, StatusResponse};
+use photon_runtime::health::Warning;
 use serde::Serialize;
 
 use crate::cli::output::Row;
@@ -202,6 +203,12 @@ fn check_conditions(node: &NodeReport) -> Vec<Finding> {
         let condition = status.conditions.iter().find(|condition| condition.name == check);
         if let Some(notice) = condition.filter(|notice| notice.ok && !notice.reason.is_empty()) {
             findings.push(node.finding(Level::Warn, check, notice.reason.clone(), advice));
+        }
+    }
+    for check in ["capacity", "expiry"] {
+        let condition = status.conditions.iter().find(|condition| condition.name == check);
+        if let Some(warning) = condition.and_then(|condition| Warning::parse(&condition.reason)) {
+            findings.push(node.finding(Level::Warn, check, warning.problem.to_owned(), warning.fix));
         }
     }
     findings
@@ -467,6 +474,17 @@ mod tests {
         let mut leaderless = cluster();
         leaderless.remove(0);
         assert_eq!(problems(&leaderless)[0], ("quorum", Level::Bad));
+    }
+
+    #[test]
+    fn server_warnings_are_reported() {
+        for check in ["capacity", "expiry"] {
+            let reason = "warning: a problem; fix: an action".to_owned();
+            let mut nodes = cluster();
+            let condition = Condition { name: check.to_owned(), ok: true, reason };
+            nodes[0].status.as_mut().unwrap().conditions.push(condition);
+            assert_eq!(problems(&nodes), [(check, Level::Warn)]);
+        }
     }
 
     #[test]
