@@ -1,6 +1,7 @@
 //! Stored record types. Their field names must stay readable forever.
 
 mod nodes;
+mod replicas;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,6 +18,7 @@ pub use self::nodes::{
     CordonRecord, DeletionRecord, GuestRecord, GuestState, HostRecord, NodeRecord, OrphansRecord, PoolRecord,
     ReservedRecord,
 };
+pub use self::replicas::{HandoverRecord, RestoreProgress, SnapshotCopy};
 use crate::{
     backups::{BackupDisk, BackupSchedule},
     hardware::Hardware,
@@ -113,6 +115,9 @@ pub struct InstanceRecord {
     pub io_limits: IoLimits,
     #[serde(default, skip_serializing_if = "Lifecycle::is_default")]
     pub lifecycle: Lifecycle,
+    /// The latest switch to the replicas because of a failed drive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handover: Option<HandoverRecord>,
 }
 
 impl InstanceRecord {
@@ -200,6 +205,8 @@ pub struct RestoreRecord {
     /// The instance's generation that made the request, or 0 if that is unknown or the request has failed.
     #[serde(default)]
     pub generation: u64,
+    #[serde(default, skip_serializing_if = "RestoreProgress::is_requested")]
+    pub progress: RestoreProgress,
 }
 
 impl Entity for InstanceRecord {
@@ -244,6 +251,17 @@ pub struct VolumeRecord {
     pub former_replicas: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deletion_protection: bool,
+    /// The snapshots that the file on `twin` has received. They stay there while it is out of sync.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub replica_snapshots: BTreeMap<Uuid, SnapshotCopy>,
+}
+
+impl VolumeRecord {
+    /// Gives the volume another replica, or none, which has neither its data nor its snapshots yet.
+    #[must_use]
+    pub fn with_empty_replica(self, node: Option<String>) -> Self {
+        Self { twin: node, copies: BTreeSet::new(), replica_snapshots: BTreeMap::new(), ..self }
+    }
 }
 
 impl Entity for VolumeRecord {

@@ -25,6 +25,7 @@ mod interfaces;
 mod key_pairs;
 mod nodes;
 mod operations;
+mod orphan_snapshots;
 mod peers;
 mod projects;
 mod snapshots;

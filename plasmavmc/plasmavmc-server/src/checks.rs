@@ -21,7 +21,8 @@ use self::{ports::PortCache, records::RecordCache};
 #[cfg(test)]
 pub(crate) use self::{ports::Ports, records::Records};
 use crate::{
-    Config, editor::EditError, metadata::ServiceStore, networks::Networks, status::Guests, system_storage,
+    Config, editor::EditError, hosts::copy_fault, metadata::ServiceStore, networks::Networks, status::Guests,
+    system_storage,
 };
 
 pub(crate) struct Checks {
@@ -79,8 +80,13 @@ impl Checker for Checks {
             let host = observation.hosts.get(&instance.record.machine);
             let is_node_dead = host.is_some_and(|host| host.is_dead);
             found.extend(problems::broken_reference(instance, &ports));
-            let failure = problems::failure(instance, report.as_ref(), is_node_dead, &ports);
-            found.extend(failure.or_else(|| problems::crash(instance, &report?, unix_ms())));
+            let node = &instance.record.machine;
+            let mut disks = records.disks(&instance.record);
+            let drive_fault = disks.find_map(|(id, volume)| copy_fault(node, &host?.record, id, volume));
+            let problem = problems::failure(instance, report.as_ref(), is_node_dead, drive_fault, &ports)
+                .or_else(|| problems::crash(instance, &report?, unix_ms()))
+                .or_else(|| problems::handover(instance, unix_ms()));
+            found.extend(problem);
         }
         Ok(found)
     }

@@ -11,6 +11,7 @@ mod cdroms;
 mod disks;
 mod firmware;
 mod groups;
+mod handovers;
 mod hardware;
 mod host_names;
 mod images;
@@ -28,6 +29,7 @@ mod read;
 mod reclaims;
 mod recovery;
 mod removal;
+mod replica_snapshots;
 mod replicas;
 mod requests;
 mod restores;
@@ -59,27 +61,29 @@ pub(crate) use self::{
     capacity::ReleaseCpus,
     catalog::UpdateCatalog,
     groups::{CreateGroup, DeleteGroup, SetGroupUser},
+    handovers::HandOver,
     host_names::LaunchPlan,
     images::{CreateImage, DeleteImage},
     imports::ImportVolume,
     instances::{CreateInstance, Created, UpdateInstance},
     interfaces::{AttachInterface, DetachInterface, ForgetInterface},
     key_pairs::{CreateKeyPair, DeleteKeyPair},
-    moves::{CompleteMove, MoveInstance},
-    nodes::{CordonNode, RemoveNode},
+    moves::{CompleteMove, MoveInstance, RedirectReplicas},
+    nodes::{CordonNode, DrainNode, RemoveNode},
     orphans::{AdoptVolume, DiscardVolume},
     power::{PowerAction, SetPower},
     projects::{CloseProject, LimitProject},
     reclaims::ReclaimDisks,
     recovery::{EndLease, RecoverInstance, Recovery, SyncLeaseMode},
     removal::{DeleteInstance, PurgeInstance},
-    replicas::{PlaceReplica, SetInSyncReplica},
+    replica_snapshots::{CopiedSnapshot, FailMissingSnapshots, SetReplicaSnapshots, SetRestoreProgress},
+    replicas::{DropReplica, PlaceReplica, SetInSyncReplica},
     restores::RestoreArchived,
     rollback::{FailedChange, RollBack},
     schedules::{RecordBackupAttempt, ScheduleBackups},
     snapshots::{
         CreateSnapshot, CreateTemporarySnapshot, DeleteSnapshot, FinishSnapshot, PurgeSnapshot,
-        RestoreSnapshot,
+        RestoreSnapshot, SNAPSHOTS_MAX,
     },
     standby::AssignStandby,
     templates::{CreateTemplate, DeleteTemplate, RecordTemplateCopy},
@@ -157,6 +161,9 @@ pub(crate) enum EditError {
     /// The change must wait until all nodes are upgraded.
     #[error("{0}")]
     NotUpgraded(String),
+    /// A replica cannot be used, for this reason.
+    #[error("{0}")]
+    ReplicaFault(String),
     #[error("there is no other node")]
     NoOtherNode,
     #[error("the instance is moving to another node; wait until the move has finished")]

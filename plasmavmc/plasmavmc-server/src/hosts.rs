@@ -3,6 +3,7 @@
 //! The cache is only a hint that keeps scheduling fast. Staleness is safe, because the commit that places an
 //! instance compares the node's reservations. Callers that find it stale update it.
 
+mod health;
 mod inventory;
 mod pools;
 mod standby;
@@ -21,6 +22,7 @@ use uuid::Uuid;
 
 use self::inventory::Inventory;
 pub(crate) use self::{
+    health::{CopyFault, copy_fault, pool_fault},
     inventory::{NodeChoice, total_reserved},
     pools::{POOL_FULL, pool_demands, reserved_by_pool},
     standby::{Standby, add_compute, standby_demands},
@@ -46,6 +48,8 @@ pub(crate) struct Host {
     pub(crate) instances: usize,
     /// True if the node is closed to new instances.
     pub(crate) is_cordoned: bool,
+    /// True if the cordon also makes replicas leave at once.
+    pub(crate) is_drained: bool,
     /// True if ChainFire has declared the node dead.
     pub(crate) is_dead: bool,
 }
@@ -85,6 +89,17 @@ impl Hosts {
     /// Returns a cached node without waiting.
     pub(crate) fn get(&self, node: &str) -> Option<Host> {
         self.inventory().lock().all().get(node).cloned()
+    }
+
+    /// Whether a cached node is recent enough to replicate snapshots.
+    pub(crate) fn replicates_snapshots(&self, node: &str) -> bool {
+        self.inventory().lock().all().get(node).is_some_and(|host| host.record.replicates_snapshots())
+    }
+
+    /// Whether all cached nodes replicate snapshots.
+    pub(crate) fn all_replicate_snapshots(&self) -> bool {
+        let hosts = self.inventory().lock().all();
+        !hosts.is_empty() && hosts.values().all(|host| host.record.replicates_snapshots())
     }
 
     /// Chooses a node based on the cached state.

@@ -15,6 +15,7 @@ mod backups;
 mod claims;
 mod failover;
 mod guests;
+mod handovers;
 mod host_shutdown;
 mod incoming;
 mod job;
@@ -28,6 +29,8 @@ mod protection;
 mod replication;
 mod run;
 mod silence;
+mod snapshot_transfers;
+mod source_checks;
 mod standby;
 mod start_order;
 mod steps;
@@ -35,6 +38,7 @@ mod sweep;
 mod templates;
 mod transfer_slots;
 mod transfers;
+mod unneeded_replicas;
 mod worker;
 mod workers;
 
@@ -49,7 +53,7 @@ use metadata_store::Version;
 use photon_records::Informer;
 use photon_runtime::{Context, StartError};
 use tokio::{
-    sync::{mpsc, watch},
+    sync::{Semaphore, mpsc, watch},
     task::JoinSet,
     time::timeout,
 };
@@ -61,6 +65,7 @@ use self::{
     claims::Claims,
     failover::FailoverController,
     guests::Guests,
+    handovers::Handovers,
     host_shutdown::HostShutdown,
     job::NodeServices,
     journal::Journal,
@@ -68,6 +73,7 @@ use self::{
     metrics::InstanceMetrics,
     protection::ProtectionChecks,
     silence::HungGuests,
+    source_checks::SourceChecks,
     start_order::StartOrder,
     sweep::Sweeper,
     templates::{TemplateBuilder, Templates},
@@ -150,7 +156,7 @@ impl Reconciler {
         let informer = informer.with_takeover(&context.takeover);
         context.tasks.spawn_critical("feed", informer.run(context.tasks.shutdown()));
         let volumes = Volumes::new(data_dir)?.with_pools(&node_name, &node.pools)?;
-        volumes.pools().start_monitor(context, editor.hosts().clone(), node_name.clone());
+        volumes.pools().start_monitor(context, editor.hosts().clone(), node_name.clone(), fencing_time);
         let identity = (node_name.as_str().into(), node.address);
         let copies = Copies::new(identity, editor.clone(), hypervisor.clone(), volumes.clone());
         let templates = Templates::open(data_dir, hypervisor.clone(), plans.clone())?;
@@ -184,6 +190,9 @@ impl Reconciler {
             journal: Journal::open(data_dir)?,
             guests: Guests::default(),
             hung_guests: HungGuests::default(),
+            handovers: Handovers::default(),
+            source_checks: SourceChecks::default(),
+            replacement_slot: Arc::new(Semaphore::new(1)),
             start_order: StartOrder::default(),
             templates,
             lease: Lease::new(fencing_time),
@@ -291,11 +300,12 @@ async fn run_reconciler(
     tasks.spawn(record_usage(Arc::clone(&services), context.clone()));
     let reconciler = Reconciler { plans: plans.clone(), services: Arc::clone(&services) };
     tasks.spawn(async move {
-        let work = futures::future::join4(
+        let work = futures::future::join5(
             reconciler.run_schedules(),
             reconciler.run_protection_checks(),
             reconciler.run_silence_checks(),
             reconciler.run_standby_checks(),
+            reconciler.run_handovers(),
         );
         reconciler.services.shutdown.run_until_cancelled(Box::pin(work)).await;
     });

@@ -8,6 +8,8 @@
 mod files;
 mod locks;
 mod retention;
+mod set_aside;
+mod snapshots;
 mod transfer;
 mod tunnels;
 
@@ -20,6 +22,8 @@ use uuid::Uuid;
 use self::{files::Files, locks::VolumeLocks};
 pub(crate) use self::{
     retention::ReleaseTimes,
+    snapshots::{ReplicaContents, SnapshotChange},
+    transfer::VolumeSender,
     tunnels::{OpenReplica, Tunnels},
 };
 use crate::{
@@ -76,6 +80,8 @@ impl Copies {
         let volumes = &self.files.volumes;
         let _guard = self.files.locks.lock(id).await;
         let Stored { record, version, .. } = self.authorize_writer(writer).await?;
+        // Nothing is discarded on a drive that could not take a new file.
+        volumes.in_pool(&record.pool).verify_drive().await?;
         self.hypervisor.stop_export(id).await?;
         let state = volumes.replica_state(id)?.unwrap_or_default();
         let known_ids = writer.sync_ids.as_deref().unwrap_or_default();
@@ -94,6 +100,9 @@ impl Copies {
         } else if state.is_incomplete || (sync_id.is_none() && !known_ids.is_empty()) {
             // The records may have been restored from a backup.
             return Err(Status::failed_precondition("the copy is incomplete or outdated"));
+        } else if volumes.has_backing_image(id)? {
+            // A guest ran on this file before it moved. An export would write to it without its image.
+            return Err(Status::failed_precondition("the copy depends on an image"));
         }
         let disk = self
             .prepare_file(writer, &record)
@@ -119,7 +128,8 @@ impl Copies {
         }
         let previous = volumes.replica_state(id)?.unwrap_or_default();
         let state = ReplicaState { sync_id: Some(sync_id), is_incomplete: false, ..previous };
-        Ok(volumes.set_replica_state(id, state).await?)
+        volumes.set_replica_state(id, state).await?;
+        self.files.delete_previous(id).await
     }
 
     /// Whether a replica's file is missing or damaged, as opposed to temporarily unavailable.
@@ -165,17 +175,36 @@ impl Copies {
 
     /// Checks against the current records that the writer may open the replica. Returns the volume.
     async fn authorize_writer(&self, writer: &Writer) -> Result<Stored<VolumeRecord>, Status> {
-        let Writer { volume, instance, epoch, node, is_new, .. } = writer;
+        let (_, stored) =
+            self.authorize_owner(writer.volume, writer.instance, writer.epoch, &writer.node).await?;
+        match (stored.record.copies.contains(&*self.files.node), writer.is_new) {
+            (true, true) => {
+                Err(Status::failed_precondition("the copy is an active replica, and would be lost"))
+            }
+            (false, false) => Err(Status::failed_precondition("the copy is incomplete")),
+            (true, false) | (false, true) => Ok(stored),
+        }
+    }
+
+    /// Checks that `node` has the instance and the volume, and that this node has the replica. Returns both
+    /// records.
+    async fn authorize_owner(
+        &self,
+        volume: Uuid,
+        instance: Uuid,
+        epoch: u64,
+        node: &str,
+    ) -> Result<(InstanceRecord, Stored<VolumeRecord>), Status> {
         let Files { node: local_node, editor, .. } = &self.files;
-        let owning_project = editor.owning_project(*instance).await.map_err(EditError::from)?;
+        let owning_project = editor.owning_project(instance).await.map_err(EditError::from)?;
         let project =
             owning_project.ok_or_else(|| Status::failed_precondition("the instance no longer exists"))?;
-        let owner: Stored<InstanceRecord> = editor.get(Kind::Instance, &project, *instance).await?;
-        let stored: Stored<VolumeRecord> = editor.get(Kind::Volume, &project, *volume).await?;
+        let owner: Stored<InstanceRecord> = editor.get(Kind::Instance, &project, instance).await?;
+        let stored: Stored<VolumeRecord> = editor.get(Kind::Volume, &project, volume).await?;
         let owner = owner.record;
         let record = &stored.record;
-        if (&owner.machine, owner.epoch, record.instance) != (node, *epoch, Some(*instance))
-            || record.machine.as_ref() != Some(node)
+        if (owner.machine.as_str(), owner.epoch, record.instance) != (node, epoch, Some(instance))
+            || record.machine.as_deref() != Some(node)
         {
             let message = format!("volume {volume} no longer belongs to node {node}");
             return Err(Status::failed_precondition(message));
@@ -184,13 +213,7 @@ impl Copies {
             let message = format!("volume {volume} has no copy at node {local_node}");
             return Err(Status::failed_precondition(message));
         }
-        match (record.copies.contains(&**local_node), is_new) {
-            (true, true) => {
-                Err(Status::failed_precondition("the copy is an active replica, and would be lost"))
-            }
-            (false, false) => Err(Status::failed_precondition("the copy is incomplete")),
-            (true, false) | (false, true) => Ok(stored),
-        }
+        Ok((owner, stored))
     }
 
     /// Prepares the replica's file, which never has a backing image.

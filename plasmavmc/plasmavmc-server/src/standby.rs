@@ -11,9 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use plasmavmc_placement::{Machine, PlacementRequest, Resources, place, place_with_pools};
 use uuid::Uuid;
 
-pub(crate) use self::targets::{FailoverTargets, can_fail_over};
+pub(crate) use self::targets::{FailoverTargets, can_fail_over, survives_failover};
 use crate::{
-    hosts::{Host, add_compute, check_node, pool_demands, standby_demands, total_reserved},
+    hosts::{
+        Host, add_compute, check_node, copy_fault, pool_demands, pool_fault, standby_demands, total_reserved,
+    },
     metadata::records::{GroupRecord, InstanceRecord, ReservedRecord, VolumeRecord},
     planted,
     quota::gib,
@@ -35,7 +37,7 @@ pub(crate) enum Protection {
 pub(crate) enum Relocation {
     /// Only a running guest can fill a new replica.
     Never,
-    /// A node that is down is waited for, because it needs only the changes when it returns.
+    /// A node that is down or cordoned is waited for, because it needs only the changes when it returns.
     FromLiveNodes,
     Always,
 }
@@ -73,7 +75,7 @@ impl Failover<'_> {
         match node {
             Ok(node) => {
                 let is_reserved = destination.or_else(|| self.source.standby.get(&self.id)) == Some(&node);
-                let has_data = self.volumes_with_data().all(|volume| volume.copies.contains(&node));
+                let has_data = self.has_good_replicas(&node);
                 if is_reserved && has_data { Protection::Protected(node) } else { Protection::Pending(node) }
             }
             Err(reason) => Protection::Unprotected(reason),
@@ -88,10 +90,9 @@ impl Failover<'_> {
         let has_all_replicas = |node: &&String| replica_nodes.iter().all(|other| other == node);
         let mut current = replica_nodes.iter().copied().chain(self.source.standby.get(&self.id));
         let is_allowed = |node: &&String| relocation != Relocation::Never || has_all_replicas(node);
-        let down_node =
-            replica_nodes.iter().find(|node| self.hosts.get(**node).is_some_and(|host| host.is_dead));
-        if let Some(node) = down_node.filter(|_| relocation != Relocation::Always) {
-            return Err(format!("its replicas' node {node} is down"));
+        let reason_to_wait = replica_nodes.iter().find_map(|node| self.reason_to_wait_for(node));
+        if let Some(reason) = reason_to_wait.filter(|_| relocation != Relocation::Always) {
+            return Err(reason);
         }
         if let Some(node) = current.find(|node| is_allowed(node) && question.check(node).is_ok()) {
             return Ok(node.clone());
@@ -108,6 +109,43 @@ impl Failover<'_> {
     pub(crate) fn is_assigned_to(&self, node: &str) -> bool {
         self.source.standby.get(&self.id).is_some_and(|current| current == node)
             && self.volumes_with_data().all(|volume| volume.twin.as_deref() == Some(node))
+    }
+
+    /// Returns the volumes that would lose a usable replica in sync if `node` became the standby node.
+    pub(crate) fn replicas_given_up_for(&self, node: &str) -> Vec<Uuid> {
+        let is_given_up = |id: Uuid, volume: &VolumeRecord| {
+            let mut others = volume.copies.iter().filter(|other| *other != node);
+            others.any(|other| {
+                let host = self.hosts.get(other);
+                host.is_some_and(|host| {
+                    !copy_fault(other, &host.record, id, volume).is_some_and(|fault| fault.is_fatal())
+                })
+            })
+        };
+        self.volumes.iter().filter(|(id, volume)| is_given_up(*id, volume)).map(|(id, _)| *id).collect()
+    }
+
+    fn has_good_replicas(&self, node: &str) -> bool {
+        let Some(host) = self.hosts.get(node) else { return false };
+        let mut volumes = self.volumes.iter().filter(|(_, volume)| volume.machine.is_some());
+        volumes.all(|(id, volume)| {
+            volume.copies.contains(node) && copy_fault(node, &host.record, *id, volume).is_none()
+        })
+    }
+
+    /// Returns why a node with replicas cannot stand by now, if that is expected to pass.
+    fn reason_to_wait_for(&self, node: &str) -> Option<String> {
+        let host = self.hosts.get(node)?;
+        if host.is_dead {
+            return Some(format!("its replicas' node {node} is down"));
+        }
+        let faults =
+            self.volumes_with_data().filter_map(|volume| pool_fault(node, &host.record, &volume.pool));
+        if let Some(fault) = faults.max_by_key(|fault| fault.is_lasting) {
+            return (!fault.is_lasting).then_some(fault.reason);
+        }
+        let is_waited_for = scheduler_view(host).is_cordoned && !host.is_drained;
+        is_waited_for.then(|| format!("its replicas' node {node} is cordoned"))
     }
 
     fn volumes_with_data(&self) -> impl Iterator<Item = &VolumeRecord> {
@@ -182,11 +220,16 @@ impl<'a> Question<'a> {
         PlacementRequest { resources: self.compute, group, ..PlacementRequest::default() }
     }
 
-    /// Checks that a node could start the instance, and has space for the disks that it lacks.
+    /// Checks that a node could start the instance, has working drives, and has space for the disks that it lacks.
     fn check(&self, node: &str) -> Result<(), String> {
         let Failover { record, volumes, hosts, .. } = self.failover;
         let host = hosts.get(node).filter(|_| node != record.machine);
         let host = host.ok_or_else(|| format!("there is no node {node}"))?;
+        if let Some(fault) =
+            volumes.iter().find_map(|(_, volume)| pool_fault(node, &host.record, &volume.pool))
+        {
+            return Err(fault.reason);
+        }
         let mut missing = ReservedRecord::default();
         for (id, volume) in volumes.iter().filter(|(id, _)| !host.reservations.volumes.contains_key(id)) {
             missing.volumes.insert(*id, gib(volume.size_bytes));

@@ -12,6 +12,7 @@
 
 mod bitmaps;
 mod content;
+mod drives;
 mod files;
 mod markers;
 mod nbd;
@@ -227,6 +228,19 @@ impl Volumes {
     /// Returns whether a prepared disk still has its file's backing image. A restored file has none.
     pub(crate) fn is_current(&self, disk: &Disk) -> Result<bool, VolumeError> {
         Ok(self.exists(disk.id)? && self.backing_image(disk.id)? == disk.base)
+    }
+
+    pub(crate) fn has_backing_image(&self, id: Uuid) -> io::Result<bool> {
+        has_entry(&self.link_path(id))
+    }
+
+    /// Returns the space that a volume's file uses. For a named pool, that is as of its latest probe.
+    pub(crate) fn allocated_bytes(&self, id: Uuid) -> io::Result<u64> {
+        let path = self.path(id);
+        match PoolFile::linked_at(&path)? {
+            Some(file) => Ok(self.pools.allocated_bytes(&file).unwrap_or(0)),
+            None => Ok(path.symlink_metadata()?.blocks() * 512),
+        }
     }
 
     /// Returns whether a volume contains a snapshot. Works while a guest is using the volume.

@@ -73,6 +73,7 @@ pub const PROGRAMS: &[(&str, &str)] = &[
     ("knotd", "knot"),
     ("libvirtd", "libvirt-daemon"),
     ("llvm-strip-14", "llvm-14"),
+    ("losetup", "mount"),
     ("mcopy", "mtools"),
     ("mkfs.ext4", "e2fsprogs"),
     ("mmdebstrap", "mmdebstrap"),

@@ -46,7 +46,8 @@ pub(crate) enum ComputeCommand {
         #[command(flatten)]
         options: usage::HistoryOptions,
     },
-    /// Stop scheduling new instances on a node. Existing instances stay.
+    /// Stop scheduling new instances on a node. Existing instances stay, and so do replicas for
+    /// `node.replica_wait_s`.
     Cordon {
         /// Node name.
         node: String,
@@ -198,6 +199,11 @@ fn pool_rows(node: Machine) -> Vec<PoolRow> {
         problem: problem(String::new()),
     }];
     for pool in node.pools {
+        // The default pool is listed only for its problem.
+        if pool.name == rows[0].name {
+            rows[0].problem = problem(pool.problem);
+            continue;
+        }
         rows.push(PoolRow {
             node: node.name.clone(),
             name: pool.name,

@@ -3,13 +3,18 @@
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
-use photon_runtime::{operator::NonInteractive, output::Row};
-use plasmavmc_proto::v1::{AdoptVolumeRequest, DiscardVolumeRequest, ListOrphanVolumesRequest, OrphanVolume};
+use photon_runtime::{
+    operator::{NonInteractive, with_progress},
+    output::Row,
+};
+use plasmavmc_proto::v1::{
+    AdoptSnapshotRequest, AdoptVolumeRequest, DiscardVolumeRequest, ListOrphanVolumesRequest, OrphanVolume,
+};
 use serde::Serialize;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{Session, check_response};
+use super::{Session, check_response, name_or_id};
 use crate::{failure::Misuse, outcome::report, question::confirm, timestamp::format_time};
 
 /// Subcommands for orphans.
@@ -25,6 +30,9 @@ pub(crate) enum OrphanCommand {
         /// A name for a volume without a record.
         #[arg(long)]
         name: Option<String>,
+        /// Copy this lost snapshot into a new volume of its project instead, and keep the orphan. Name or ID.
+        #[arg(long)]
+        snapshot: Option<String>,
     },
     /// Delete an orphan.
     Discard {
@@ -53,10 +61,19 @@ struct OrphanRow {
     /// The node named in the volume's record. Empty if the volume has no record.
     expected_node: String,
     instance_id: String,
+    /// The snapshots that survive only in this file.
+    snapshots: Vec<LostSnapshot>,
+}
+
+#[derive(Debug, Serialize)]
+struct LostSnapshot {
+    id: String,
+    name: String,
 }
 
 impl Row for OrphanRow {
-    const COLUMNS: &'static [&'static str] = &["ID", "NODE", "SIZE", "CREATED", "EXPECTED ON", "INSTANCE"];
+    const COLUMNS: &'static [&'static str] =
+        &["ID", "NODE", "SIZE", "CREATED", "EXPECTED ON", "INSTANCE", "LOST SNAPSHOTS"];
 
     fn cells(&self) -> Vec<String> {
         let created = self
@@ -66,6 +83,8 @@ impl Row for OrphanRow {
             .and_then(|id| id.get_timestamp())
             .map(|time| format_time(time.to_unix().0 * 1_000));
         let size = HumanBytes(self.size_bytes).to_string();
+        let snapshots: Vec<_> =
+            self.snapshots.iter().map(|snapshot| name_or_id(&snapshot.name, &snapshot.id)).collect();
         vec![
             self.id.clone(),
             self.node.clone(),
@@ -73,6 +92,7 @@ impl Row for OrphanRow {
             created.unwrap_or_default(),
             self.expected_node.clone(),
             self.instance_id.clone(),
+            snapshots.join(", "),
         ]
     }
 }
@@ -81,7 +101,10 @@ pub(super) async fn run(command: OrphanCommand, session: &Session) -> Result<()>
     let mut client = session.client.nodes();
     match command {
         OrphanCommand::List => Ok(session.output.rows(&list(session).await?)?),
-        OrphanCommand::Adopt { selector, name } => {
+        OrphanCommand::Adopt { selector, name, snapshot: Some(snapshot) } => {
+            adopt_snapshot(selector, &snapshot, name.unwrap_or_default(), session).await
+        }
+        OrphanCommand::Adopt { selector, name, snapshot: None } => {
             let (id, node) = selector.resolve(session).await?;
             let request = AdoptVolumeRequest {
                 id: id.clone(),
@@ -110,6 +133,28 @@ pub(super) async fn run(command: OrphanCommand, session: &Session) -> Result<()>
     }
 }
 
+async fn adopt_snapshot(
+    selector: OrphanSelector,
+    snapshot: &str,
+    name: String,
+    session: &Session,
+) -> Result<()> {
+    let (id, node) = selector.resolve(session).await?;
+    let orphans = list(session).await?.into_iter().filter(|orphan| orphan.id == id && orphan.node == node);
+    let mut lost = orphans.flat_map(|orphan| orphan.snapshots);
+    let Some(lost) = lost.find(|lost| lost.id == snapshot || lost.name == snapshot) else {
+        bail!(Status::not_found(format!(
+            "orphan {id} has no snapshot {snapshot}; see: photon vm orphan list"
+        )));
+    };
+    let request = AdoptSnapshotRequest { id, machine: node, snapshot_id: lost.id, name };
+    let mut client = session.client.nodes();
+    // The call has no deadline, because it lasts as long as the copy.
+    let response = with_progress(client.adopt_snapshot(request), || "copying the snapshot".to_owned()).await;
+    let volume = check_response(response, || format!("snapshot {snapshot} was not adopted"))?;
+    Ok(report(&format!("volume {} is on {}", volume.id, volume.machine))?)
+}
+
 impl OrphanSelector {
     /// Returns the orphan's ID and the node that holds it.
     async fn resolve(self, session: &Session) -> Result<(String, String)> {
@@ -136,14 +181,19 @@ impl OrphanSelector {
 async fn list(session: &Session) -> Result<Vec<OrphanRow>> {
     let response =
         session.client.nodes().list_orphan_volumes(session.request(ListOrphanVolumesRequest {})).await;
-    let to_row = |OrphanVolume { id, machine, size_bytes, record }| {
+    let to_row = |OrphanVolume { id, machine, size_bytes, record, snapshots }| {
         let record = record.unwrap_or_default();
+        let instance_id =
+            snapshots.first().map_or(record.instance_id, |snapshot| snapshot.instance_id.clone());
+        let snapshots =
+            snapshots.into_iter().map(|snapshot| LostSnapshot { id: snapshot.id, name: snapshot.name });
         OrphanRow {
             id,
             node: machine,
             size_bytes,
             expected_node: record.machine,
-            instance_id: record.instance_id,
+            instance_id,
+            snapshots: snapshots.collect(),
         }
     };
     let orphans = check_response(response, || "the orphans cannot be listed".to_owned())?.orphans;

@@ -6,10 +6,10 @@ use anyhow::{Context as _, Result, anyhow};
 use clap::Subcommand;
 use photon_runtime::{
     operator::{NonInteractive, with_progress},
-    output::Row,
+    output::{Row, remark},
 };
 use plasmavmc_proto::v1::{
-    CreateSnapshotRequest, DeleteSnapshotRequest, GetSnapshotRequest, ListSnapshotsRequest,
+    CreateSnapshotRequest, DeleteSnapshotRequest, GetSnapshotRequest, ListSnapshotsRequest, ProtectionState,
     RestoreSnapshotRequest, Snapshot, SnapshotState,
 };
 use serde::Serialize;
@@ -28,11 +28,12 @@ use crate::{dns::display::format_utc, outcome::report, question::confirm, select
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long to wait for a node to create or delete a snapshot.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
+const UNPROTECTED: &str = "unprotected: it would not survive the loss of its node or drive yet";
 
 /// Subcommands for snapshots.
 #[derive(Debug, Subcommand)]
 pub(super) enum SnapshotCommand {
-    /// Snapshot all disks of an instance without stopping it.
+    /// Snapshot all disks of an instance without stopping it, in their replicas too.
     Create {
         /// Instance name or ID.
         instance: String,
@@ -88,6 +89,8 @@ struct SnapshotRow {
     instance: String,
     volume_ids: Vec<String>,
     state: &'static str,
+    /// `UNSPECIFIED` unless the snapshot is ready and its instance fails over.
+    protection: &'static str,
     error: String,
     version: u64,
     created_unix_ms: i64,
@@ -97,6 +100,7 @@ impl SnapshotRow {
     fn new(snapshot: Snapshot, instances: &Names) -> Self {
         Self {
             state: snapshot.state().as_str_name().trim_start_matches("SNAPSHOT_STATE_"),
+            protection: snapshot.protection().as_str_name().trim_start_matches("PROTECTION_STATE_"),
             instance: instances.name_or_id(&snapshot.instance_id),
             id: snapshot.id,
             project_id: snapshot.project_id,
@@ -121,12 +125,13 @@ impl Row for SnapshotRow {
     const COLUMNS: &'static [&'static str] = &["SNAPSHOT", "INSTANCE", "STATE", "CREATED (UTC)", "WHY"];
 
     fn cells(&self) -> Vec<String> {
+        let why = if self.protection == "UNPROTECTED" { UNPROTECTED } else { &self.error };
         vec![
             name_or_id(&self.name, &self.id),
             self.instance.clone(),
             self.state.to_ascii_lowercase(),
             format_utc(self.created_unix_ms),
-            self.error.clone(),
+            why.to_owned(),
         ]
     }
 }
@@ -183,6 +188,9 @@ async fn create(request: CreateSnapshotRequest, wait: &Wait, session: &Session) 
         snapshot = settled.with_context(|| error_context.clone())?;
         if snapshot.state() == SnapshotState::Failed {
             return Err(anyhow!("{}", snapshot.error)).context(error_context);
+        }
+        if snapshot.protection() == ProtectionState::Unprotected {
+            remark(&format!("warning: the snapshot is {UNPROTECTED}"));
         }
     }
     let instance_names = instance::names(session).await?;

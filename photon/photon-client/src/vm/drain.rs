@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use plasmavmc_proto::v1::{
-    Instance, ListProtectionRequest, MoveInstanceRequest, Protection, ProtectionState, Volume,
+    DrainMachineRequest, Instance, ListProtectionRequest, MoveInstanceRequest, Protection, ProtectionState,
+    Volume,
 };
 use tokio::time::sleep;
 use tonic::{Code, Status};
@@ -21,6 +22,24 @@ impl Compute<'_> {
     /// Then waits until the replicas that can move are in sync on other nodes.
     pub async fn drain(self, node: &str) -> Result<()> {
         self.cordon(node, false).await?;
+        let request = self.client.request(DrainMachineRequest { machine: node.to_owned() });
+        match self.client.nodes().drain_machine(request).await {
+            // In an older release, the cordon alone makes replicas leave.
+            Err(status) if status.code() == Code::Unimplemented => {}
+            response => {
+                TRANSLATION.check_response(response, || format!("node {node} was not drained"))?;
+            }
+        }
+        self.move_all_off(node).await
+    }
+
+    /// Like [`Self::drain`], for a node that will return: the replicas on it stay.
+    pub(crate) async fn vacate(self, node: &str) -> Result<()> {
+        self.cordon(node, false).await?;
+        self.move_all_off(node).await
+    }
+
+    async fn move_all_off(self, node: &str) -> Result<()> {
         let mut remaining = Vec::new();
         for Instance { id, name, .. } in self.instances(node).await? {
             let name = name_or_id(&name, &id);

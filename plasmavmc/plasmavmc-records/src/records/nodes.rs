@@ -1,6 +1,6 @@
 //! The records that belong to a node: its capacity, its reservations and its reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use metadata_store::{Entity, Version};
 use photon_records::Machine;
@@ -28,6 +28,16 @@ pub struct HostRecord {
     pub capabilities: Option<Capabilities>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pools: BTreeMap<String, PoolRecord>,
+    /// The health of the data directory's volumes, without its path or space. `None` before release 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_pool: Option<PoolRecord>,
+}
+
+impl HostRecord {
+    /// Whether the node copies snapshots to replicas, and moves its instances' replicas by itself.
+    pub fn replicates_snapshots(&self) -> bool {
+        self.default_pool.is_some()
+    }
 }
 
 impl Entity for HostRecord {
@@ -35,7 +45,7 @@ impl Entity for HostRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// A node's report on one of its named pools. The field names are stored.
+/// A node's report on one of its pools. The field names are stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PoolRecord {
     pub path: String,
@@ -45,12 +55,21 @@ pub struct PoolRecord {
     /// Why the pool takes no new volumes, such as "is full".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// Whether the problem has lasted long enough for instances and replicas to leave.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed: bool,
+    /// The volumes whose files are missing from a working pool, as after its drive was replaced.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub lost_volumes: BTreeSet<Uuid>,
 }
 
 /// Excludes the node named in the key from the placement of new instances.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CordonRecord {
     pub by: String,
+    /// Whether the replicas on the node leave at once.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_drain: bool,
 }
 
 impl Entity for CordonRecord {
@@ -97,6 +116,9 @@ pub struct OrphansRecord {
     /// The named pool of each volume that has one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pools: BTreeMap<Uuid, String>,
+    /// The snapshots in each file that their instance has lost.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub snapshots: BTreeMap<Uuid, BTreeSet<Uuid>>,
 }
 
 impl Entity for OrphansRecord {

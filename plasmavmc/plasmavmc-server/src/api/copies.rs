@@ -4,15 +4,21 @@ use futures::stream::{self, BoxStream};
 use lightningstor_sigv4::hex;
 use photon_runtime::advice::invalid_field;
 use plasmavmc_proto::v1::{
-    CloseCopyRequest, CloseCopyResponse, ConfirmReplicaRequest, ConfirmReplicaResponse, OpenCopyRequest,
-    OpenCopyResponse, OpenReplicaRequest, OpenReplicaResponse, ReceiveGuestRequest, ReceiveGuestResponse,
-    ReceiveVolumeRequest, ReceiveVolumeResponse, copies_server, replicas_server,
+    ChangeReplicaSnapshotsRequest, ChangeReplicaSnapshotsResponse, CloseCopyRequest, CloseCopyResponse,
+    ConfirmReplicaRequest, ConfirmReplicaResponse, InspectReplicaRequest, InspectReplicaResponse,
+    OpenCopyRequest, OpenCopyResponse, OpenReplicaRequest, OpenReplicaResponse, ReceiveGuestRequest,
+    ReceiveGuestResponse, ReceiveVolumeRequest, ReceiveVolumeResponse, copies_server, replicas_server,
 };
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
 use super::{Api, Caller};
-use crate::{hypervisor::SYNC_IDS_MAX, reconciler::Reconciler, replicas::Writer};
+use crate::{
+    editor::SNAPSHOTS_MAX,
+    hypervisor::SYNC_IDS_MAX,
+    reconciler::Reconciler,
+    replicas::{SnapshotChange, Writer},
+};
 
 const KEY_BYTES: usize = 32;
 
@@ -129,8 +135,42 @@ impl replicas_server::Replicas for Api {
         copies.confirm(volume, &request.machine, &request.ports, sync_id).await?;
         Ok(Response::new(ConfirmReplicaResponse {}))
     }
+
+    async fn inspect_replica(
+        &self,
+        request: Request<InspectReplicaRequest>,
+    ) -> Result<Response<InspectReplicaResponse>, Status> {
+        Caller::admit_peer(&request)?;
+        let volume = parse_id("volume_id", &request.get_ref().volume_id)?;
+        let contents = self.local_reconciler()?.copies().inspect(volume).await?;
+        Ok(Response::new(InspectReplicaResponse {
+            snapshot_ids: contents.snapshots.into_iter().map(String::from).collect(),
+            sync_id: contents.sync_id.map(String::from).unwrap_or_default(),
+        }))
+    }
+
+    async fn change_replica_snapshots(
+        &self,
+        request: Request<ChangeReplicaSnapshotsRequest>,
+    ) -> Result<Response<ChangeReplicaSnapshotsResponse>, Status> {
+        Caller::admit_peer(&request)?;
+        let request = request.into_inner();
+        if request.ids.len() > SNAPSHOTS_MAX {
+            return Err(invalid_field("ids", format!("at most {SNAPSHOTS_MAX} are allowed")));
+        }
+        let change = SnapshotChange {
+            volume: parse_id("volume_id", &request.volume_id)?,
+            instance: parse_id("instance_id", &request.instance_id)?,
+            epoch: request.epoch,
+            action: request.action(),
+            snapshots: request.ids.iter().map(|id| parse_id("ids", id)).collect::<Result<_, _>>()?,
+            node: request.machine,
+        };
+        Box::pin(self.local_reconciler()?.copies().change_snapshots(&change)).await?;
+        Ok(Response::new(ChangeReplicaSnapshotsResponse {}))
+    }
 }
 
-fn parse_id(field: &str, text: &str) -> Result<Uuid, Status> {
+pub(super) fn parse_id(field: &str, text: &str) -> Result<Uuid, Status> {
     text.parse().map_err(|_no_id| invalid_field(field, format!("{text:?} is not a valid ID")))
 }

@@ -1,4 +1,4 @@
-//! The API handler that reports which instances would fail over.
+//! The API handler that reports which instances would fail over, and the same answer for snapshots.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +9,17 @@ use plasmavmc_proto::v1::{
     self, ListProtectionRequest, ListProtectionResponse, ProtectionState, State, failover_server,
 };
 use tonic::{Request, Response, Status};
+use uuid::Uuid;
 
-use super::{Api, Caller};
+use super::{Api, Caller, wire};
 use crate::{
     editor::{EditError, Stored},
     hosts::Host,
     metadata::{
         keys::Kind,
-        records::{GroupRecord, InstanceRecord, VolumeRecord},
+        records::{GroupRecord, InstanceRecord, Power, SnapshotRecord, SnapshotState, VolumeRecord},
     },
-    standby::{Failover, Protection, Relocation},
+    standby::{Failover, Protection, Relocation, survives_failover},
 };
 
 #[tonic::async_trait]
@@ -41,8 +42,8 @@ impl failover_server::Failover for Api {
         for instance in items {
             let status = observation.instance_status(instance.id, &instance.record);
             let relocation = Relocation::for_guest(status.state == State::Running);
-            let (state, node, reason) = match self.protection(&instance, &observation.hosts, relocation).await
-            {
+            let answer = self.protection(&instance, &observation.hosts, relocation).await;
+            let (state, node, reason) = match answer.map(|(protection, _)| protection) {
                 Ok(Protection::Protected(node)) => (ProtectionState::Protected, node, String::new()),
                 // Only a running guest makes progress.
                 Ok(Protection::Pending(_)) if status.state != State::Running => {
@@ -68,16 +69,66 @@ impl failover_server::Failover for Api {
     }
 }
 
+/// An instance's protection, and the disks that it was derived from.
+type Answer = (Protection, Vec<Stored<VolumeRecord>>);
+
 impl Api {
+    /// Converts snapshots to messages that say whether they would survive a failover.
+    pub(super) async fn with_protection(
+        &self,
+        snapshots: Vec<Stored<SnapshotRecord>>,
+    ) -> Result<Vec<v1::Snapshot>, EditError> {
+        let mut answers = BTreeMap::new();
+        let mut messages = Vec::new();
+        for snapshot in snapshots {
+            let Stored { project, id, record, .. } = &snapshot;
+            let is_ready = record.state == SnapshotState::Ready;
+            if is_ready && !answers.contains_key(&record.instance) {
+                let answer = match self.protection_of(project, record.instance).await {
+                    // The instance was deleted after its snapshot was read.
+                    Err(EditError::Missing { .. }) => None,
+                    answer => answer?,
+                };
+                answers.insert(record.instance, answer);
+            }
+            let state = match answers.get(&record.instance).and_then(Option::as_ref).filter(|_| is_ready) {
+                None => ProtectionState::Unspecified,
+                Some((Protection::Protected(_), volumes))
+                    if survives_failover(
+                        *id,
+                        record,
+                        volumes.iter().map(|volume| (volume.id, &volume.record)),
+                    ) =>
+                {
+                    ProtectionState::Protected
+                }
+                Some(_) => ProtectionState::Unprotected,
+            };
+            messages.push(v1::Snapshot { protection: state.into(), ..wire::snapshot(snapshot) });
+        }
+        Ok(messages)
+    }
+
+    /// Returns `None` for an instance that does not fail over.
+    async fn protection_of(&self, project: &str, id: Uuid) -> Result<Option<Answer>, EditError> {
+        let instance: Stored<InstanceRecord> = self.editor.get(Kind::Instance, project, id).await?;
+        if !instance.record.recovers {
+            return Ok(None);
+        }
+        let hosts = self.editor.hosts().all().await?;
+        let relocation = Relocation::for_guest(instance.record.power == Power::Running);
+        self.protection(&instance, &hosts, relocation).await.map(Some)
+    }
+
     async fn protection(
         &self,
         instance: &Stored<InstanceRecord>,
         hosts: &BTreeMap<String, Host>,
         relocation: Relocation,
-    ) -> Result<Protection, EditError> {
+    ) -> Result<Answer, EditError> {
         let Stored { project, id, record, .. } = instance;
         let Some(own) = hosts.get(&record.machine) else {
-            return Ok(Protection::Unprotected(format!("there is no node {}", record.machine)));
+            return Ok((Protection::Unprotected(format!("there is no node {}", record.machine)), Vec::new()));
         };
         let volumes = record.disks.iter().map(|disk| self.editor.get(Kind::Volume, project, disk.volume));
         let volumes: Vec<Stored<VolumeRecord>> = try_join_all(volumes).await?;
@@ -93,6 +144,6 @@ impl Api {
             source: &own.reservations,
             hosts,
         };
-        Ok(failover.protection(relocation))
+        Ok((failover.protection(relocation), volumes))
     }
 }

@@ -41,6 +41,7 @@ impl From<EditError> for Status {
             | EditError::Moving
             | EditError::Unsupported { .. }
             | EditError::Precondition(_)
+            | EditError::ReplicaFault(_)
             | EditError::NotUpgraded(_)
             | EditError::BootVolume { .. }
             | EditError::NotAttached { .. }

@@ -1,8 +1,11 @@
 //! Caches the first page of instance lists, which consoles and scripts request repeatedly.
 //!
 //! Every list asks the store for its current revision, so it reflects all acknowledged writes of any process.
-//! A cached page is used only at the revision at which it was read. At a later one, the records are read
-//! again, and only those with a new version are decoded. Versions never repeat, even after a restore.
+//! A cached page is used only at the revision at which it was read. It reaches a later one through the
+//! updates in between, if a watch has delivered them all. Otherwise the records are read again, and only those
+//! with a new version are decoded. Versions never repeat, even after a restore.
+
+mod changes;
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -11,6 +14,7 @@ use parking_lot::Mutex;
 use photon_records::Listed;
 use plasmavmc_proto::v1::{Instance, ListInstancesResponse};
 
+use self::changes::RecentChanges;
 use super::wire;
 use crate::{
     editor::{EditError, Stored},
@@ -26,9 +30,13 @@ use crate::{
 const BYTES_MAX: usize = 4 << 20;
 const PAGES_MAX: usize = 64;
 
-/// The cached pages, least recently used first. Clones share the cache.
+/// Clones share the cache.
 #[derive(Clone, Default)]
-pub(crate) struct InstanceLists(Arc<Mutex<Vec<CachedPage>>>);
+pub(crate) struct InstanceLists {
+    /// Least recently used first.
+    pages: Arc<Mutex<Vec<CachedPage>>>,
+    changes: Arc<RecentChanges>,
+}
 
 #[derive(Clone, Default)]
 struct CachedPage {
@@ -74,7 +82,10 @@ impl InstanceLists {
         let cached = self.get(&prefix, page_size);
         let mut page = cached.unwrap_or_else(|| CachedPage { prefix, page_size, ..CachedPage::default() });
         if page.revision != revision {
-            page.reload(store, revision, observation).await?;
+            let updates = self.changes.updates(store, &page.prefix, page.revision, revision);
+            if updates.and_then(|updates| page.apply(&updates, revision, observation)).is_none() {
+                page.reload(store, revision, observation).await?;
+            }
         }
         page.update_statuses(observation);
         let instances = page.entries.iter().map(|entry| entry.message.clone()).collect();
@@ -84,11 +95,11 @@ impl InstanceLists {
     }
 
     fn get(&self, prefix: &str, page_size: u32) -> Option<CachedPage> {
-        self.0.lock().iter().find(|page| page.is_for(prefix, page_size)).cloned()
+        self.pages.lock().iter().find(|page| page.is_for(prefix, page_size)).cloned()
     }
 
     fn insert(&self, page: CachedPage) {
-        let mut pages = self.0.lock();
+        let mut pages = self.pages.lock();
         pages.retain(|cached| !cached.is_for(&page.prefix, page.page_size));
         if page.bytes <= BYTES_MAX {
             pages.push(page);
@@ -102,6 +113,24 @@ impl InstanceLists {
 impl CachedPage {
     fn is_for(&self, prefix: &str, page_size: u32) -> bool {
         self.page_size == page_size && self.prefix == prefix
+    }
+
+    /// Applies the updates up to `revision`. Returns `None` if the page must be read again instead.
+    fn apply(&mut self, updates: &[Record], revision: Version, observation: &Observation) -> Option<()> {
+        // A token names the revision at which its page was read, which may be compacted by now.
+        if !self.next_page_token.is_empty() || self.revision == Version::ABSENT {
+            return None;
+        }
+        for record in updates {
+            let index = self.entries.binary_search_by(|entry| entry.source.key.cmp(&record.key)).ok()?;
+            let entry = &mut self.entries[index];
+            if entry.source.stored.version < record.version {
+                self.bytes = self.bytes - entry.source.bytes + record.value.len();
+                *entry = Entry::new(Source::decode(record).ok()?, observation);
+            }
+        }
+        self.revision = revision;
+        Some(())
     }
 
     /// Reads the records at `revision` or a later one. In the latter case, no future list is at `revision`.
@@ -169,7 +198,7 @@ mod tests {
     }
 
     fn cached_projects(lists: &InstanceLists) -> Vec<String> {
-        lists.0.lock().iter().map(|page| page.prefix.clone()).collect()
+        lists.pages.lock().iter().map(|page| page.prefix.clone()).collect()
     }
 
     #[test]

@@ -3,23 +3,25 @@
 use photon_records::read;
 use photon_runtime::{Action, advice::invalid_field};
 use plasmavmc_proto::v1::{
-    AdoptVolumeRequest, CordonMachineRequest, CordonMachineResponse, DiscardVolumeRequest,
-    DiscardVolumeResponse, ListMachinesRequest, ListMachinesResponse, ListOrphanVolumesRequest,
-    ListOrphanVolumesResponse, Machine, OrphanVolume, RemoveMachineRequest, RemoveMachineResponse,
-    StoragePool, Volume, machines_server::Machines,
+    AdoptSnapshotRequest, AdoptVolumeRequest, CordonMachineRequest, CordonMachineResponse,
+    DiscardVolumeRequest, DiscardVolumeResponse, DrainMachineRequest, DrainMachineResponse,
+    ListMachinesRequest, ListMachinesResponse, ListOrphanVolumesRequest, ListOrphanVolumesResponse, Machine,
+    OrphanVolume, RemoveMachineRequest, RemoveMachineResponse, StoragePool, Volume,
+    machines_server::Machines,
 };
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, Caller, wire};
+use super::{Api, Caller, peers::PeerCredentials, wire};
 use crate::{
     deletions,
-    editor::{AdoptVolume, CordonNode, DiscardVolume, EditError, RemoveNode},
+    editor::{AdoptVolume, CordonNode, DiscardVolume, DrainNode, EditError, RemoveNode},
     hosts::Host,
     metadata::{
         keys::{self, Kind},
         records::OrphansRecord,
     },
+    spec::pool_name,
 };
 
 /// Nodes belong to no project.
@@ -51,6 +53,16 @@ impl Machines for Api {
         let change = CordonNode { node, is_cancelled };
         self.editor.edit(NO_PROJECT, &caller.author(), &change).await?;
         Ok(Response::new(CordonMachineResponse {}))
+    }
+
+    async fn drain_machine(
+        &self,
+        request: Request<DrainMachineRequest>,
+    ) -> Result<Response<DrainMachineResponse>, Status> {
+        let caller = Caller::admit_operator(&request, Action::Admin)?;
+        let change = DrainNode { node: request.into_inner().machine };
+        self.editor.edit(NO_PROJECT, &caller.author(), &change).await?;
+        Ok(Response::new(DrainMachineResponse {}))
     }
 
     async fn remove_machine(
@@ -89,6 +101,16 @@ impl Machines for Api {
         Ok(Response::new(wire::volume(self.editor.get(Kind::Volume, &project, id).await?)))
     }
 
+    async fn adopt_snapshot(
+        &self,
+        request: Request<AdoptSnapshotRequest>,
+    ) -> Result<Response<Volume>, Status> {
+        let credentials = PeerCredentials::from_request(&request);
+        let caller = Caller::admit_operator(&request, Action::Admin)?;
+        let adoption = self.adopt_orphan_snapshot(caller.author(), credentials, request.into_inner());
+        Box::pin(adoption).await.map(Response::new)
+    }
+
     async fn discard_volume(
         &self,
         request: Request<DiscardVolumeRequest>,
@@ -102,10 +124,14 @@ impl Machines for Api {
 }
 
 impl Api {
-    /// Returns a node's named pools, including removed ones that still have volumes.
+    /// Returns a node's named pools, including removed ones that still have volumes, and the default
+    /// pool if it has a problem.
     fn storage_pools(&self, node: &str, host: &Host) -> Vec<StoragePool> {
         let mut reserved = self.editor.hosts().reserved_by_pool(node);
         let mut pools = Vec::new();
+        if let Some(problem) = host.record.default_pool.as_ref().and_then(|pool| pool.problem.clone()) {
+            pools.push(StoragePool { name: pool_name("").to_owned(), problem, ..StoragePool::default() });
+        }
         for (name, pool) in &host.record.pools {
             pools.push(StoragePool {
                 name: name.clone(),
@@ -133,7 +159,15 @@ impl Api {
                     Some(project) => Some(wire::volume(self.editor.get(Kind::Volume, &project, id).await?)),
                     None => None,
                 };
-                orphans.push(OrphanVolume { id: id.to_string(), machine: node.clone(), size_bytes, record });
+                let mut snapshots = Vec::new();
+                for snapshot in report.snapshots.get(&id).into_iter().flatten() {
+                    match self.editor.find(Kind::Snapshot, *snapshot).await {
+                        Err(EditError::Missing { .. }) => {}
+                        stored => snapshots.push(wire::snapshot(stored?)),
+                    }
+                }
+                let machine = node.clone();
+                orphans.push(OrphanVolume { id: id.to_string(), machine, size_bytes, record, snapshots });
             }
         }
         Ok(orphans)

@@ -13,7 +13,7 @@ use photon_runtime::{
 };
 use plasmavmc_proto::v1::{
     catalog_client::CatalogClient, clones_client::ClonesClient, consoles_client::ConsolesClient,
-    imports_client::ImportsClient, transfers_client::TransfersClient,
+    imports_client::ImportsClient, machines_client::MachinesClient, transfers_client::TransfersClient,
 };
 use tonic::{
     Request, Status,
@@ -54,6 +54,7 @@ pub(super) struct Peer {
     pub(super) clones: ClonesClient<InterceptedService<Channel, BearerToken>>,
     pub(super) consoles: ConsolesClient<InterceptedService<Channel, BearerToken>>,
     pub(super) imports: ImportsClient<InterceptedService<Channel, BearerToken>>,
+    pub(super) nodes: MachinesClient<InterceptedService<Channel, BearerToken>>,
     pub(super) transfers: TransfersClient<InterceptedService<Channel, BearerToken>>,
 }
 
@@ -89,7 +90,8 @@ impl Peers {
         let transfers = TransfersClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer());
         let catalog = CatalogClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer());
         let clones = ClonesClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer());
-        Ok(Peer { node: node.to_owned(), credentials, catalog, clones, consoles, imports, transfers })
+        let nodes = MachinesClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer());
+        Ok(Peer { node: node.to_owned(), credentials, catalog, clones, consoles, imports, nodes, transfers })
     }
 }
 

@@ -33,7 +33,8 @@ impl Snapshots for Api {
     async fn get_snapshot(&self, request: Request<GetSnapshotRequest>) -> Result<Response<Snapshot>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetSnapshotRequest { project, snapshot } = request.into_inner();
-        Ok(Response::new(wire::snapshot(self.get(&caller, &project, (Kind::Snapshot, &snapshot)).await?)))
+        let stored = self.get(&caller, &project, (Kind::Snapshot, &snapshot)).await?;
+        Ok(Response::new(Box::pin(self.with_protection(vec![stored])).await?.pop().unwrap_or_default()))
     }
 
     async fn list_snapshots(
@@ -51,7 +52,7 @@ impl Snapshots for Api {
         let page = (page_size, page_token.as_str());
         let Listed { items, next_page_token } =
             self.list(&caller, (Kind::Snapshot, &project), page, matches_instance).await?;
-        let snapshots = items.into_iter().map(wire::snapshot).collect();
+        let snapshots = Box::pin(self.with_protection(items)).await?;
         Ok(Response::new(ListSnapshotsResponse { snapshots, next_page_token }))
     }
 

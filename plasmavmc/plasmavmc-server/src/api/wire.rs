@@ -174,6 +174,7 @@ pub(super) fn snapshot(stored: Stored<SnapshotRecord>) -> v1::Snapshot {
         error: record.error,
         version: version.0,
         created_unix_ms: to_i64(record.stamp.created_unix_ms),
+        protection: v1::ProtectionState::Unspecified.into(),
     }
 }
 

@@ -84,7 +84,8 @@ impl Evacuation<'_> {
 
     fn targets(&self, record: &InstanceRecord) -> Result<FailoverTargets, String> {
         let mut targets = FailoverTargets::new(&self.hosts, &record.machine, self.records.disks(record));
-        let mut reason = "no other node has replicas of all its disks in sync".to_owned();
+        let out_of_sync = || "no other node has replicas of all its disks in sync".to_owned();
+        let mut reason = targets.fault.take().unwrap_or_else(out_of_sync);
         for (node, host) in &self.hosts {
             if targets.nodes.contains(node)
                 && let Err(obstacle) = check_node(record, &host.record)

@@ -12,7 +12,7 @@ use super::{
     records::{Records, name_or_id},
 };
 use crate::{
-    hosts::{Host, POOL_FULL},
+    hosts::{CopyFault, Host, copy_fault},
     metadata::records::{InstanceRecord, Power, VolumeRecord},
 };
 
@@ -76,8 +76,14 @@ impl Prediction<'_> {
         !self.is_off(name) && (self.is_node_up)(name)
     }
 
-    fn is_data_lost(&self, volume: &VolumeRecord) -> bool {
-        volume.machine.is_some() && volume.machine.iter().chain(&volume.copies).all(|node| self.is_lost(node))
+    fn fatal_fault(&self, node: &str, id: Uuid, volume: &VolumeRecord) -> Option<CopyFault> {
+        copy_fault(node, &self.hosts.get(node)?.record, id, volume).filter(CopyFault::is_fatal)
+    }
+
+    fn is_data_lost(&self, id: Uuid, volume: &VolumeRecord) -> bool {
+        let mut nodes = volume.machine.iter().chain(&volume.copies);
+        volume.machine.is_some()
+            && nodes.all(|node| self.is_lost(node) || self.fatal_fault(node, id, volume).is_some())
     }
 
     fn placements(&self) -> Placements {
@@ -172,7 +178,7 @@ impl Prediction<'_> {
     }
 
     fn without_failover(&self, record: &InstanceRecord, obstacle: &str) -> (Outcome, String) {
-        let is_lost = self.records.disks(record).any(|(_, volume)| self.is_data_lost(volume));
+        let is_lost = self.records.disks(record).any(|(id, volume)| self.is_data_lost(id, volume));
         let outcome = if is_lost { Outcome::Lost } else { Outcome::Unavailable };
         (outcome, format!("it cannot fail over from {}: {obstacle}", record.machine))
     }
@@ -195,11 +201,6 @@ impl Prediction<'_> {
                 format!("it may be assigned to {target}, which is down without a verdict"),
             );
         }
-        if let Some(obstacle) =
-            self.records.disks(record).find_map(|(_, volume)| self.pool_problem(target, volume))
-        {
-            return self.without_failover(record, &obstacle);
-        }
         if record.power == Power::Off {
             return (Outcome::FailingOver, format!("it moves to {target}, and stays stopped"));
         }
@@ -215,20 +216,23 @@ impl Prediction<'_> {
         }
     }
 
-    /// A replica stays in sync until a write fails, even if its pool has become unusable.
-    fn pool_problem(&self, node: &str, volume: &VolumeRecord) -> Option<String> {
-        if volume.pool.is_empty() {
-            return None;
-        }
-        let problem = match self.hosts.get(node)?.record.pools.get(&volume.pool) {
-            Some(pool) => pool.problem.as_deref().filter(|problem| *problem != POOL_FULL)?,
-            None => "is not configured",
-        };
-        Some(format!("storage pool {} on {node} {problem}", volume.pool))
+    /// Reports a volume on a failed drive whose replica is on a node that goes off.
+    fn last_copy_impact(&self, volume: &Stored<VolumeRecord>) -> Option<Impact> {
+        let Stored { project, id, record, .. } = volume;
+        let node = record.machine.as_ref().filter(|node| !self.is_off(node))?;
+        let fault = self.fatal_fault(node, *id, record)?;
+        let replica_node = record.copies.iter().find(|node| self.is_off(node))?;
+        let outcome = if self.is_lost(replica_node) { Outcome::Lost } else { Outcome::Unavailable };
+        let reason = format!("its only good copy is on {replica_node}, because {}", fault.reason);
+        let impact = Impact::new(Kind::Volumes, outcome, name_or_id(&record.name, *id), reason);
+        Some(impact.with_ids(project, id.to_string()))
     }
 
     fn volume_impact(&self, volume: &Stored<VolumeRecord>, aftermath: &Aftermath<'_>) -> Option<Impact> {
         let Stored { project, id, record, .. } = volume;
+        if let Some(impact) = self.last_copy_impact(volume) {
+            return Some(impact);
+        }
         let node = record.machine.as_ref().filter(|node| self.is_off(node) || !self.has_quorum)?;
         let instance = record.instance.and_then(|instance| self.records.instances.get(&instance));
         // A volume that is being detached does not move with its instance.
@@ -243,10 +247,10 @@ impl Prediction<'_> {
                 }
                 (Outcome::Unavailable, "it cannot be used while the database has no quorum".to_owned())
             }
-            Some(target) if self.keeps_running(target) && self.pool_problem(target, record).is_none() => {
+            Some(target) if self.keeps_running(target) => {
                 (Outcome::FailingOver, format!("its replica on {target} takes over"))
             }
-            _ if self.is_data_lost(record) => {
+            _ if self.is_data_lost(*id, record) => {
                 (Outcome::Lost, format!("it is on {node}, and no remaining node has a replica in sync"))
             }
             _ => (Outcome::Unavailable, format!("it stays on {node}")),

@@ -6,22 +6,24 @@ use photon_runtime::advice::FixKind;
 
 use super::{ports::Ports, records::name_or_id};
 use crate::{
+    hosts::CopyFault,
     metadata::records::{GuestRecord, GuestState, InstanceRecord, NicRecord, Power},
     reconciler::{IO_ERROR, KILLED_AFTER_HANG, RESTARTED},
 };
 
-/// How long a crash is reported after the restart.
+/// How long a crash or a handover is reported.
 const CRASH_AGE_MAX_MS: u64 = 3_600_000;
 
 pub(super) fn has_failed(report: Option<&GuestRecord>) -> bool {
     report.is_some_and(|report| report.state == GuestState::Failed)
 }
 
-/// Reports an instance that has failed or hangs.
+/// Reports an instance that has failed or hangs. `drive_fault` is that of one of its disks.
 pub(super) fn failure(
     instance: &Stored<InstanceRecord>,
     report: Option<&GuestRecord>,
     is_node_dead: bool,
+    drive_fault: Option<CopyFault>,
     ports: &Ports,
 ) -> Option<ResourceProblem> {
     let Stored { project, id, record, .. } = instance;
@@ -52,9 +54,11 @@ pub(super) fn failure(
             (format!("hangs: {reason}"), fix.insert(kind.fix().with("instance", &name)).to_string())
         }
         Some(GuestRecord { reason, .. }) if should_run && reason == IO_ERROR => {
-            let advice =
-                format!("an operator must free space on node {node}; then check: photon vm show {name}");
-            (format!("is paused: {reason}"), advice)
+            let is_full = drive_fault.as_ref().is_none_or(|fault| fault.is_readable);
+            let remedy = if is_full { "free space on" } else { "repair the drive of" };
+            let advice = format!("an operator must {remedy} node {node}; then check: photon vm show {name}");
+            let cause = drive_fault.as_ref().map_or(reason, |fault| &fault.reason);
+            (format!("is paused: {cause}"), advice)
         }
         _ => return None,
     };
@@ -79,6 +83,17 @@ pub(super) fn crash(
     let fix = format!("look for {suspect} on node {}: photon vm show {name}", instance.record.machine);
     let is_recent = now_unix_ms.abs_diff(report.since_unix_ms) < CRASH_AGE_MAX_MS;
     is_recent.then(|| ResourceProblem::new("instance-crash", &instance.project, &name, message, fix))
+}
+
+/// Reports an instance that has recently left a failed drive.
+pub(super) fn handover(instance: &Stored<InstanceRecord>, now_unix_ms: u64) -> Option<ResourceProblem> {
+    let Stored { project, id, record, .. } = instance;
+    let handover = record.handover.as_ref()?;
+    let name = name_or_id(&record.name, *id);
+    let message = format!("instance {name} switched to its replica, because {}", handover.reason);
+    let fix = "an operator must repair that drive; see: photon node pools";
+    let is_recent = now_unix_ms.abs_diff(handover.unix_ms) < CRASH_AGE_MAX_MS;
+    is_recent.then(|| ResourceProblem::new("instance-crash", project, &name, message, fix))
 }
 
 /// Reports an instance whose port has been deleted. The message names the first such port.

@@ -60,6 +60,7 @@ impl Cloud {
             reservations: Arc::default(),
             instances: 0,
             is_cordoned: false,
+            is_drained: false,
             is_dead: false,
         };
         let mut hosts = BTreeMap::from(NODES.map(|name| (name.to_owned(), host.clone())));
@@ -256,7 +257,7 @@ fn only_involuntary_states_are_problems() {
     ] {
         let instance = stored(INSTANCE, InstanceRecord { power, ..examples::instance(&[], &[PORT]) });
 
-        let problem = problems::failure(&instance, Some(&report), is_node_dead, &Ports::default());
+        let problem = problems::failure(&instance, Some(&report), is_node_dead, None, &Ports::default());
 
         assert_eq!(problem.is_some(), is_problem, "{report:?}");
         assert!(problem.is_none_or(|problem| (problem.causes == ["node/host-1"]) == is_node_dead));
@@ -300,7 +301,8 @@ fn deleted_port_is_the_cause_of_a_failed_start() {
     ports.insert("shop", &[PORT].into(), &[]);
 
     let broken = problems::broken_reference(&instance, &ports).unwrap();
-    let failed = problems::failure(&instance, Some(&report(GuestState::Failed, "")), false, &ports).unwrap();
+    let failed =
+        problems::failure(&instance, Some(&report(GuestState::Failed, "")), false, None, &ports).unwrap();
     assert_eq!(broken.fix, "photon vm network detach web 0a:50:4e:00:00:01");
     assert!(broken.references.contains(&failed.causes[0]));
 }

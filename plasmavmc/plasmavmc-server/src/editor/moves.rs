@@ -1,7 +1,8 @@
 //! User-requested migration of instances between nodes.
 //!
 //! Capacity is reserved at the destination and the disks are copied. Once the guest has stopped running on
-//! the source, one commit switches the instance's node.
+//! the source, one commit switches the instance's node. Replicas that are in sync on a third node stay until the
+//! source has read its own copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +11,9 @@ use plasmavmc_placement::{PlacementRequest, Resources};
 use plasmavmc_proto::v1::MoveMode;
 use uuid::Uuid;
 
-use super::{Change, EditError, disks::node_mismatch, transaction::Transaction};
+use super::{Change, EditError, disks::node_mismatch, standby::with_replica_on, transaction::Transaction};
 use crate::{
-    hosts::{Standby, check_node},
+    hosts::{Standby, check_node, pool_fault},
     metadata::{
         keys::{self, Kind},
         records::{
@@ -110,6 +111,39 @@ impl Change for MoveInstance<'_> {
     }
 }
 
+/// Points the replicas of a moving instance at its destination. The source node commits this once it has read
+/// the disks whose replicas are in sync.
+#[derive(Debug)]
+pub(crate) struct RedirectReplicas<'a> {
+    pub(crate) id: Uuid,
+    /// The source node.
+    pub(crate) node: &'a str,
+    pub(crate) destination: &'a str,
+}
+
+impl Change for RedirectReplicas<'_> {
+    type Output = ();
+
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let Self { id, node, destination } = *self;
+        let (version, record) = transaction.instance(id).await?;
+        if record.machine != node || record.destination.as_deref() != Some(destination) {
+            // The move was cancelled or superseded.
+            return Ok(());
+        }
+        transaction.records.require_unchanged(keys::object(Kind::Instance, transaction.project, id), version);
+        let volumes = transaction.volumes(&record).await?;
+        let Some(host) = transaction.hosts.get(destination).filter(|host| !host.is_dead) else {
+            return Err(EditError::ReplicaFault(format!("node {destination} is down")));
+        };
+        let mut pools = volumes.iter().map(|(_, _, volume)| volume.pool.as_str());
+        if let Some(fault) = pools.find_map(|pool| pool_fault(destination, &host.record, pool)) {
+            return Err(EditError::ReplicaFault(fault.reason));
+        }
+        transaction.relocate_replicas(volumes, destination).await
+    }
+}
+
 /// Switches an instance to its destination, which has all of its data. The source node commits this after it
 /// has stopped or permanently paused the guest.
 #[derive(Debug)]
@@ -148,13 +182,18 @@ impl Change for CompleteMove<'_> {
             }
             // If the instance needs a replica, the source's file becomes that replica.
             let replica_node = record.recovers.then(|| node.to_owned());
-            let copies = replica_node.iter().filter(|_| is_clean).cloned().collect();
             if replica_node.is_none() {
                 released.push(volume);
                 transaction.request_file_deletion(volume, node).await?;
             }
-            let updated =
-                VolumeRecord { machine: Some(destination.clone()), twin: replica_node, copies, ..before };
+            let moved = VolumeRecord { machine: Some(destination.clone()), ..before };
+            let updated = match replica_node {
+                // The source's file has every snapshot that the destination has received.
+                Some(node) if is_clean => {
+                    VolumeRecord { twin: Some(node.clone()), copies: [node].into(), ..moved }
+                }
+                node => moved.with_empty_replica(node),
+            };
             transaction.replace((Kind::Volume, volume), version, &updated)?;
         }
         transaction.release_reservations([(node.to_owned(), released)].into(), Some(id)).await?;
@@ -203,7 +242,7 @@ impl Transaction<'_, '_> {
         next: Option<&String>,
     ) -> Result<(), EditError> {
         let mut to_release = record.destination.iter().map(|before| (before.clone(), Vec::new())).collect();
-        self.redirect_replicas(volumes, (next, record.recovers), &mut to_release).await?;
+        self.redirect_replicas(record, volumes, next, &mut to_release).await?;
         self.release_reservations(to_release, Some(id)).await?;
         self.update_group_member((id, record), next.unwrap_or(&record.machine)).await
     }
@@ -221,36 +260,46 @@ impl Transaction<'_, '_> {
         self.replace((Kind::Group, group), version, &record)
     }
 
-    /// Points the volumes' replicas at the new destination, if any. Adds obsolete reservations to
-    /// `to_release`.
+    /// Points the volumes' replicas at the new destination, if any, unless the instance's node must read its
+    /// disks first. Adds obsolete reservations to `to_release`.
     async fn redirect_replicas(
         &mut self,
+        record: &InstanceRecord,
         volumes: Volumes,
-        (destination, recovers): (Option<&String>, bool),
+        destination: Option<&String>,
         to_release: &mut BTreeMap<String, Vec<Uuid>>,
     ) -> Result<(), EditError> {
+        let is_in_sync_elsewhere =
+            |volume: &VolumeRecord| volume.copies.iter().any(|node| Some(node) != destination);
+        let is_deferred = record.recovers
+            && self.hosts.replicates_snapshots(&record.machine)
+            && volumes.iter().any(|(_, _, volume)| is_in_sync_elsewhere(volume));
+        // A cancelled move keeps the replicas if the instance needs them for failover.
+        let keeps_replicas = is_deferred || (destination.is_none() && record.recovers);
         for (volume, version, before) in volumes {
-            if before.machine.is_none() {
-                // A volume without data has a reservation at the old destination, but no replica.
-                to_release.values_mut().for_each(|released| released.push(volume));
-                continue;
+            if let Some(previous) =
+                record.destination.as_ref().filter(|node| before.twin.as_ref() != Some(node))
+            {
+                // The volume has a reservation at the old destination, but no replica.
+                to_release.entry(previous.clone()).or_default().push(volume);
             }
-            // A cancelled move keeps the replica if the instance needs one for failover.
-            if before.twin.as_ref() == destination || (destination.is_none() && recovers) {
+            if before.machine.is_none() || before.twin.as_ref() == destination || keeps_replicas {
                 continue;
             }
             if let Some(replica_node) = &before.twin {
                 to_release.entry(replica_node.clone()).or_default().push(volume);
-                let copied_since = (!before.copies.contains(replica_node)).then_some(version.0);
-                self.put_deletion(volume, replica_node, &DeletionRecord { copied_since }).await?;
             }
-            let replica_node = destination.cloned();
-            let copies = BTreeSet::new();
-            self.replace(
-                (Kind::Volume, volume),
-                version,
-                &VolumeRecord { twin: replica_node, copies, ..before },
-            )?;
+            let redirected = match destination.filter(|_| record.recovers) {
+                Some(destination) => with_replica_on(destination, before),
+                None => {
+                    if let Some(replica_node) = &before.twin {
+                        let copied_since = (!before.copies.contains(replica_node)).then_some(version.0);
+                        self.put_deletion(volume, replica_node, &DeletionRecord { copied_since }).await?;
+                    }
+                    before.with_empty_replica(destination.cloned())
+                }
+            };
+            self.replace((Kind::Volume, volume), version, &redirected)?;
         }
         Ok(())
     }

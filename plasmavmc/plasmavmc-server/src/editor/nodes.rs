@@ -25,12 +25,31 @@ impl Change for CordonNode {
         let cordon = transaction.records.read::<CordonRecord>(&key).await?;
         match (cordon, self.is_cancelled) {
             (Some((version, _)), true) => transaction.records.delete(key, version),
-            (None, false) => {
-                transaction.records.create(key, &CordonRecord { by: transaction.stamp().updated_by })?
-            }
+            (None, false) => transaction
+                .records
+                .create(key, &CordonRecord { by: transaction.stamp().updated_by, is_drain: false })?,
             (Some(_), false) | (None, true) => {}
         }
         Ok(())
+    }
+}
+
+/// Cordons a node, and makes the replicas on it leave without waiting for its return.
+#[derive(Debug)]
+pub(crate) struct DrainNode {
+    pub(crate) node: String,
+}
+
+impl Change for DrainNode {
+    type Output = ();
+
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (host_version, _) = transaction.host(&self.node).await?;
+        transaction.records.require_unchanged(keys::host(&self.node), host_version);
+        let key = keys::cordon(&self.node);
+        let (version, _): (_, CordonRecord) = transaction.records.read(&key).await?.unwrap_or_default();
+        let cordon = CordonRecord { by: transaction.stamp().updated_by, is_drain: true };
+        Ok(transaction.records.replace(key, version, &cordon)?)
     }
 }
 

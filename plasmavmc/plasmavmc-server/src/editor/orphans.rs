@@ -71,6 +71,7 @@ impl Transaction<'_, '_> {
         let mut size_bytes = 0;
         for id in ids {
             orphans.pools.remove(id);
+            orphans.snapshots.remove(id);
             size_bytes += orphans
                 .volumes
                 .remove(id)
@@ -106,14 +107,11 @@ impl Transaction<'_, '_> {
             reservations.volumes.insert(volume, gib(before.size_bytes));
             old_nodes.extend(before.machine.iter().chain(&before.twin).cloned());
             if before.machine.is_some() || volume == id {
-                // An in-sync replica on the node can be adopted without being an orphan.
-                orphans.extend((!before.copies.contains(node)).then_some(volume));
-                let moved = VolumeRecord {
-                    machine: Some(node.to_owned()),
-                    twin: None,
-                    copies: BTreeSet::new(),
-                    ..before
-                };
+                // The replica is no orphan. Even if it is outdated, it may be the best copy that remains.
+                orphans.extend((before.twin.as_deref() != Some(node)).then_some(volume));
+                let mut moved =
+                    VolumeRecord { machine: Some(node.to_owned()), ..before }.with_empty_replica(None);
+                moved.former_replicas.remove(node);
                 self.replace((Kind::Volume, volume), version, &moved)?;
             }
         }

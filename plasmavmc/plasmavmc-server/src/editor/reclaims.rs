@@ -10,7 +10,7 @@ use crate::{
     hosts::total_reserved,
     metadata::{
         keys::{self, Kind},
-        records::{HostRecord, InstanceRecord, Power, ReservedRecord, VolumeRecord},
+        records::{HostRecord, InstanceRecord, Power, ReservedRecord, SnapshotRecord, VolumeRecord},
     },
     quota::gib,
 };
@@ -40,6 +40,7 @@ impl Change for ReclaimDisks {
         let (version, mut reserved): (_, ReservedRecord) =
             transaction.records.read(&key).await?.unwrap_or_default();
         let mut released = BTreeMap::<String, Vec<Uuid>>::new();
+        let mut replica_nodes = BTreeMap::new();
         for (id, pool) in &self.pools {
             let (version, mut volume): (_, VolumeRecord) = transaction.object(Kind::Volume, *id).await?;
             if let Some(node) = &mut volume.machine {
@@ -55,7 +56,9 @@ impl Change for ReclaimDisks {
                 volume.twin = None;
             }
             volume.copies.clear();
+            volume.replica_snapshots.clear();
             volume.pool.clone_from(pool);
+            replica_nodes.extend(volume.twin.clone().map(|node| (*id, node)));
             reserved.volumes.insert(*id, gib(volume.size_bytes));
             reserved.pools.insert(*id, pool.clone());
             transaction.replace((Kind::Volume, *id), version, &volume)?;
@@ -67,7 +70,9 @@ impl Change for ReclaimDisks {
             self.check_owner(transaction, &record.machine).await?;
             released.insert(record.machine.clone(), self.pools.keys().copied().collect());
             if let Some(destination) = &record.destination {
-                released.entry(destination.clone()).or_default();
+                // A replica on the destination keeps its reservation.
+                let unused = self.pools.keys().filter(|id| replica_nodes.get(*id) != Some(destination));
+                released.entry(destination.clone()).or_default().extend(unused);
             }
             is_switched_off = self.reassign(transaction, id, version, record, &mut reserved).await?;
         }
@@ -120,7 +125,7 @@ impl ReclaimDisks {
             record.machine.clone_from(&self.node);
             record.epoch += 1;
         }
-        let is_lost = |snapshot| self.lost_snapshots.contains(&snapshot);
+        let is_lost = |snapshot, _: &SnapshotRecord| self.lost_snapshots.contains(&snapshot);
         transaction.fail_snapshots(id, "its disks were restored from a backup", is_lost).await?;
         record.restarts += u64::from(self.restarts);
         // On a node that has never run the instance, a template's memory would meet the restored disks.

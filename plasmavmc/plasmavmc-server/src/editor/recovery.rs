@@ -1,22 +1,22 @@
 //! Failover of instances from lost nodes, and the leases that decide which node may run them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use metadata_store::Version;
 use uuid::Uuid;
 
-use super::{Change, EditError, Stored, transaction::Transaction};
+use super::{Change, EditError, Stored, moves::Volumes, transaction::Transaction};
 use crate::{
     hosts::Standby,
     metadata::{
         keys::{self, Kind},
         leases::LeaseRecord,
         records::{
-            GroupRecord, InstanceRecord, ReservedRecord, RestoreRecord, SnapshotRecord, SnapshotState,
+            GroupRecord, InstanceRecord, ReservedRecord, RestoreProgress, SnapshotRecord, SnapshotState,
             VolumeRecord,
         },
     },
-    standby::{FailoverTargets, can_fail_over, members_after_failure},
+    standby::{FailoverTargets, can_fail_over, members_after_failure, survives_failover},
 };
 
 /// Reassigns an instance from a lost node to one that has replicas of all its volumes.
@@ -39,6 +39,20 @@ pub(crate) enum Recovery {
     NotLeaseOwner,
 }
 
+/// An instance's switch to its replicas.
+#[derive(Debug)]
+pub(super) struct Switch {
+    pub(super) id: Uuid,
+    pub(super) version: Version,
+    pub(super) record: InstanceRecord,
+    pub(super) volumes: Volumes,
+    pub(super) targets: FailoverTargets,
+    /// What happened, as a clause for messages.
+    pub(super) cause: String,
+    /// Whether the files on the instance's node remain replicas in sync.
+    pub(super) is_source_intact: bool,
+}
+
 impl Change for RecoverInstance<'_> {
     type Output = Recovery;
 
@@ -55,39 +69,17 @@ impl Change for RecoverInstance<'_> {
         let entry = transaction.records.read::<InstanceRecord>(&key).await?;
         let entry = entry.filter(|(_, record)| record.machine == lost_node && can_fail_over(record));
         let Some((version, record)) = entry else { return Ok(Recovery::NotMoved) };
-        let mut volumes = transaction.volumes(&record).await?;
+        let volumes = transaction.volumes(&record).await?;
         let hosts = transaction.hosts.all().await?;
-        let mut targets =
+        let targets =
             FailoverTargets::new(&hosts, lost_node, volumes.iter().map(|(id, _, volume)| (*id, volume)));
         if targets.nodes.is_empty() {
-            return Ok(Recovery::NotMoved);
+            // An error makes the caller try again, which succeeds if the replica's drive returns.
+            return targets.fault.map_or(Ok(Recovery::NotMoved), |fault| Err(EditError::ReplicaFault(fault)));
         }
-        targets.nodes = transaction.capable_nodes(&record, &targets.nodes)?;
-        let node = transaction.reschedule((id, &record), &targets, lost_node).await?;
-        transaction.ensure_lease_if(true, &node).await?;
-        volumes.retain(|(_, _, volume)| volume.machine.is_some());
-        for (volume, version, before) in volumes {
-            // The lost node's file can become a replica when that node returns.
-            let node = Some(node.clone());
-            let replica_node = Some(lost_node.to_owned());
-            let record =
-                VolumeRecord { machine: node, twin: replica_node, copies: BTreeSet::new(), ..before };
-            transaction.replace((Kind::Volume, volume), version, &record)?;
-        }
-        let reason = format!("it was stored on node {lost_node}, which was lost");
-        transaction.fail_snapshots(id, &reason, |_| true).await?;
-        let epoch = record.epoch + 1;
-        let destination = None;
-        let mut record = InstanceRecord { machine: node.clone(), destination, epoch, ..record };
-        if let Some(restore) = record.restore
-            && restore.generation > transaction.applied_generation(id, lost_node).await?
-        {
-            let reason = format!("the snapshot was not restored, because it was lost with node {lost_node}");
-            record.rollback = Some((record.generation + 1, reason));
-            record.restore = Some(RestoreRecord { generation: 0, ..restore });
-        }
-        transaction.bump_generation(id, version, record, "recover")?;
-        Ok(Recovery::MovedTo(node))
+        let cause = format!("node {lost_node} was lost");
+        let switch = Switch { id, version, record, volumes, targets, cause, is_source_intact: false };
+        Ok(Recovery::MovedTo(transaction.switch_to_replicas(switch).await?))
     }
 }
 
@@ -170,23 +162,70 @@ impl Transaction<'_, '_> {
         Ok(())
     }
 
-    /// Marks those snapshots of an instance as failed whose data is lost.
+    /// Reassigns an instance to a node that has its replicas, and returns that node. Its guest must have stopped.
+    pub(super) async fn switch_to_replicas(&mut self, switch: Switch) -> Result<String, EditError> {
+        let Switch { id, version, mut record, mut volumes, mut targets, cause, is_source_intact } = switch;
+        let source = record.machine.clone();
+        targets.nodes = self.capable_nodes(&record, &targets.nodes)?;
+        let node = self.reschedule((id, &record), &targets, &source).await?;
+        self.ensure_lease_if(record.is_leased, &node).await?;
+        let is_lost = |snapshot, record: &SnapshotRecord| {
+            !survives_failover(snapshot, record, volumes.iter().map(|(id, _, volume)| (*id, volume)))
+        };
+        let reason = format!(
+            "it had no replica when {cause}; once its file is readable, an operator finds it in: photon vm orphan list"
+        );
+        let has_lost_snapshots = self.fail_snapshots(id, &reason, is_lost).await?;
+        volumes.retain(|(_, _, volume)| volume.machine.is_some());
+        for (volume, version, before) in volumes {
+            let moved = VolumeRecord { machine: Some(node.clone()), ..before };
+            // A file with lost snapshots is set aside. Any other can become a replica again.
+            let moved = if is_source_intact && !has_lost_snapshots {
+                VolumeRecord { twin: Some(source.clone()), copies: [source.clone()].into(), ..moved }
+            } else {
+                moved.with_empty_replica(Some(source.clone()))
+            };
+            self.replace((Kind::Volume, volume), version, &moved)?;
+        }
+        if let Some(restore) = &mut record.restore
+            && restore.generation > self.applied_generation(id, &source).await?
+        {
+            match restore.progress {
+                RestoreProgress::Requested => {
+                    let reason = format!("the snapshot was not restored, because {cause}");
+                    record.rollback = Some((record.generation + 1, reason));
+                    restore.generation = 0;
+                }
+                RestoreProgress::Reverting => restore.progress = RestoreProgress::Interrupted,
+                _ => {}
+            }
+        }
+        let epoch = record.epoch + 1;
+        let record =
+            InstanceRecord { machine: node.clone(), destination: None, live_move: None, epoch, ..record };
+        self.bump_generation(id, version, record, "recover")?;
+        Ok(node)
+    }
+
+    /// Marks those snapshots of an instance as failed whose data is lost. Returns whether there were any.
     pub(super) async fn fail_snapshots(
         &mut self,
         instance: Uuid,
         reason: &str,
-        is_lost: impl Fn(Uuid) -> bool + Send,
-    ) -> Result<(), EditError> {
+        is_lost: impl Fn(Uuid, &SnapshotRecord) -> bool + Send,
+    ) -> Result<bool, EditError> {
         let snapshots = self.snapshots_of(instance).await?;
         let is_live = |state| matches!(state, SnapshotState::Wanted | SnapshotState::Ready);
+        let mut has_failed_any = false;
         for Stored { id, version, record, .. } in snapshots {
-            if is_live(record.state) && is_lost(id) {
+            if is_live(record.state) && is_lost(id, &record) {
                 let error = reason.to_owned();
                 let record = SnapshotRecord { state: SnapshotState::Failed, error, ..record };
                 self.replace((Kind::Snapshot, id), version, &record)?;
+                has_failed_any = true;
             }
         }
-        Ok(())
+        Ok(has_failed_any)
     }
 
     /// Chooses another node for an instance, and moves its reservation and group membership there.
@@ -222,11 +261,8 @@ impl Transaction<'_, '_> {
             },
         };
         if let Some(other) = record.destination.as_ref().filter(|other| **other != node) {
-            self.release_reservations(
-                [(other.clone(), targets.new_gib.keys().copied().collect())].into(),
-                Some(id),
-            )
-            .await?;
+            let volumes = record.disks.iter().map(|disk| disk.volume).collect();
+            self.release_reservations([(other.clone(), volumes)].into(), Some(id)).await?;
         }
         let release = |reserved: &mut ReservedRecord| {
             reserved.instances.remove(&id);

@@ -102,6 +102,12 @@ impl Transaction<'_, '_> {
     async fn release_disks(&mut self, id: Uuid, record: &InstanceRecord) -> Result<Vec<Uuid>, EditError> {
         let mut released = Vec::new();
         let mut released_elsewhere = BTreeMap::<String, Vec<Uuid>>::new();
+        let mut not_redirected = Vec::new();
+        if record.destination.is_some() {
+            let volumes = self.volumes(record).await?;
+            let elsewhere = volumes.iter().filter(|(_, _, volume)| volume.twin != record.destination);
+            not_redirected.extend(elsewhere.map(|(id, _, _)| *id));
+        }
         for disk in &record.disks {
             if disk.ends_with_instance {
                 let (version, volume): (Version, VolumeRecord) =
@@ -121,8 +127,9 @@ impl Transaction<'_, '_> {
             }
         }
         if let Some(destination) = &record.destination {
-            // A pending move has also reserved these volumes at its destination.
-            released_elsewhere.entry(destination.clone()).or_default().extend(&released);
+            // A pending move has reserved all volumes at its destination, even those whose replica is elsewhere.
+            let entry = released_elsewhere.entry(destination.clone()).or_default();
+            entry.extend(released.iter().chain(&not_redirected));
         }
         self.release_reservations(released_elsewhere, Some(id)).await?;
         Ok(released)

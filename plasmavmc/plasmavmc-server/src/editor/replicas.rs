@@ -10,14 +10,15 @@ use uuid::Uuid;
 
 use super::{Change, EditError, disks::node_mismatch, standby::with_replica_on, transaction::Transaction};
 use crate::{
+    hosts::pool_fault,
     metadata::{
-        keys::Kind,
-        records::{InstanceRecord, ReservedRecord, VolumeRecord},
+        keys::{self, Kind},
+        records::{DeletionRecord, InstanceRecord, ReservedRecord, VolumeRecord},
     },
     quota::gib,
 };
 
-/// Chooses a node for a volume's replica, unless the current one is alive and suitable. This serves moves, and
+/// Chooses a node for a volume's replica, unless the current one is alive and suitable. This serves
 /// instances without a standby node, whose data is still worth a copy.
 #[derive(Debug)]
 pub(crate) struct PlaceReplica<'a> {
@@ -37,8 +38,11 @@ impl Change for PlaceReplica<'_> {
         ensure_on_node(id, &record, node)?;
         let hosts = transaction.hosts.all().await?;
         let is_alive = |name: &str| hosts.get(name).is_some_and(|host| !host.is_dead);
+        let fault_on = |name: &str| pool_fault(name, &hosts.get(name)?.record, &record.pool);
+        let lasting_fault = record.twin.as_deref().and_then(fault_on).filter(|fault| fault.is_lasting);
         let is_suitable = |replica_node: &String| {
             is_alive(replica_node)
+                && lasting_fault.is_none()
                 && preferred_node
                     .is_none_or(|preferred_node| preferred_node == replica_node || !is_alive(preferred_node))
         };
@@ -46,13 +50,15 @@ impl Change for PlaceReplica<'_> {
             return Ok(record);
         }
         let zone = hosts.get(node).map_or("", |host| host.record.zone.as_str());
-        let others = hosts.iter().filter(|(name, _)| *name != node);
-        let others: BTreeSet<String> = others.map(|(name, _)| name.clone()).collect();
+        // The scheduler checks only named pools.
+        let has_drive = |name: &str| !record.pool.is_empty() || fault_on(name).is_none();
+        let others: BTreeSet<String> =
+            hosts.keys().filter(|name| *name != node && has_drive(name)).cloned().collect();
         // Prefer another zone, because nodes in one zone may fail together.
         let is_in_other_zone = |name: &&String| hosts.get(*name).is_some_and(|host| host.record.zone != zone);
         let other_zones: BTreeSet<String> = others.iter().filter(is_in_other_zone).cloned().collect();
         let preferred_node = preferred_node
-            .filter(|preferred_node| is_alive(preferred_node))
+            .filter(|preferred_node| is_alive(preferred_node) && has_drive(preferred_node))
             .map(str::to_owned)
             .into_iter()
             .collect();
@@ -68,7 +74,11 @@ impl Change for PlaceReplica<'_> {
         let incapable = &others - &capable;
         let preferences: [BTreeSet<String>; 5] =
             [preferred_node, &capable & &other_zones, capable, &incapable & &other_zones, incapable];
-        let replica_node = transaction.schedule_replica(id, gib(record.size_bytes), &preferences).await?;
+        let choice = transaction.schedule_replica(id, gib(record.size_bytes), &preferences).await;
+        let replica_node = match (choice, lasting_fault) {
+            (Err(EditError::NoOtherNode), Some(fault)) => return Err(EditError::ReplicaFault(fault.reason)),
+            (choice, _) => choice?,
+        };
         if let Some(previous) = record.twin.as_ref().filter(|previous| **previous != replica_node) {
             transaction.release_reservations([(previous.clone(), vec![id])].into(), None).await?;
         }
@@ -102,17 +112,49 @@ impl Change for SetInSyncReplica<'_> {
             return Ok(());
         }
         let mut record = VolumeRecord { copies, ..record };
-        if let Some(replica) = replica {
-            for former in mem::take(&mut record.former_replicas) {
-                if former != replica && former != node {
-                    transaction.request_file_deletion(id, &former).await?;
-                }
-            }
+        if replica.is_some() {
+            transaction.release_former_replicas(id, &mut record).await?;
         } else {
             // The guest is paused until this is recorded, and cannot even shut down.
             transaction.use_disk_reserve();
         }
         transaction.replace((Kind::Volume, id), version, &record)
+    }
+}
+
+/// Deletes a replica that neither a failover nor a move needs, and frees its reservation. The volume's node
+/// commits this once it knows that its own copy is good, and while it is not moving the volume.
+#[derive(Debug)]
+pub(crate) struct DropReplica<'a> {
+    pub(crate) id: Uuid,
+    pub(crate) node: &'a str,
+}
+
+impl Change for DropReplica<'_> {
+    type Output = ();
+
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let Self { id, node } = *self;
+        let (version, mut record): (_, VolumeRecord) = transaction.object(Kind::Volume, id).await?;
+        ensure_on_node(id, &record, node)?;
+        if let Some(instance) = record.instance {
+            let (version, owner): (_, InstanceRecord) = transaction.object(Kind::Instance, instance).await?;
+            if owner.recovers || owner.destination.is_some() {
+                return Ok(());
+            }
+            let key = keys::object(Kind::Instance, transaction.project, instance);
+            transaction.records.require_unchanged(key, version);
+        }
+        let former_replicas = mem::take(&mut record.former_replicas);
+        for other in former_replicas.iter().chain(&record.twin).filter(|other| *other != node) {
+            // After a restore of the database, a file that is not in sync may be newer than this node's. It is
+            // kept as an orphan if a guest has run on it.
+            let copied_since = (!record.copies.contains(other)).then_some(0);
+            transaction.put_deletion(id, other, &DeletionRecord { copied_since }).await?;
+        }
+        let released = record.twin.iter().map(|replica_node| (replica_node.clone(), vec![id])).collect();
+        transaction.release_reservations(released, None).await?;
+        transaction.replace((Kind::Volume, id), version, &record.with_empty_replica(None))
     }
 }
 
@@ -124,6 +166,40 @@ pub(super) fn ensure_on_node(id: Uuid, record: &VolumeRecord, node: &str) -> Res
 }
 
 impl Transaction<'_, '_> {
+    /// Deletes the files of former replicas, once `record` is the last disk of its instance to get in sync. An
+    /// instance can adopt them only together.
+    async fn release_former_replicas(
+        &mut self,
+        id: Uuid,
+        record: &mut VolumeRecord,
+    ) -> Result<(), EditError> {
+        let mut others = Vec::new();
+        if let Some(instance) = record.instance {
+            let (_, owner): (_, InstanceRecord) = self.object(Kind::Instance, instance).await?;
+            others = self.volumes(&owner).await?;
+            others.retain(|(other, _, volume)| *other != id && volume.machine.is_some());
+        }
+        if others.iter().any(|(_, _, volume)| volume.copies.is_empty()) {
+            return Ok(());
+        }
+        for (other, version, mut volume) in others {
+            if !volume.former_replicas.is_empty() {
+                self.delete_former_replicas(other, &mut volume).await?;
+                self.replace((Kind::Volume, other), version, &volume)?;
+            }
+        }
+        self.delete_former_replicas(id, record).await
+    }
+
+    async fn delete_former_replicas(&mut self, id: Uuid, record: &mut VolumeRecord) -> Result<(), EditError> {
+        for former in mem::take(&mut record.former_replicas) {
+            if !record.copies.contains(&former) && record.machine.as_ref() != Some(&former) {
+                self.request_file_deletion(id, &former).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Reserves space for a replica, trying each set of nodes in order.
     pub(super) async fn schedule_replica(
         &mut self,

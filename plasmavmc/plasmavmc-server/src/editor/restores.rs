@@ -85,6 +85,7 @@ impl RestoreArchived {
             live_move: None,
             migration: None,
             rollback: None,
+            handover: None,
             detaching: BTreeSet::new(),
             detaching_nics: Vec::new(),
             is_leased: saved.recovers,
@@ -166,7 +167,7 @@ impl RestoreArchived {
             }
         }
         transaction.release_reservations(replicas, None).await?;
-        transaction.fail_snapshots(self.id, "its disks were replaced from a backup", |_| true).await?;
+        transaction.fail_snapshots(self.id, "its disks were replaced from a backup", |_, _| true).await?;
         let disks = self.add_volumes(transaction, saved, &record.name, &freed_names).await?;
         let update = |reserved: &mut ReservedRecord| {
             reserved.volumes.retain(|volume, _| !replaced.contains(volume));

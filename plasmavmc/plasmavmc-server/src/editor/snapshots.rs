@@ -5,7 +5,7 @@ use plasmavmc_proto::v1::CreateSnapshotRequest;
 use uuid::Uuid;
 
 use super::{
-    Change, EditError, Stored,
+    Change, CopiedSnapshot, EditError, Stored,
     attachments::ensure_not_moving,
     read::list_resources,
     transaction::{Transaction, check_version},
@@ -13,14 +13,17 @@ use super::{
 use crate::{
     metadata::{
         keys::{self, Kind},
-        records::{GuestRecord, InstanceRecord, RestoreRecord, SnapshotRecord, SnapshotState, VolumeRecord},
+        records::{
+            GuestRecord, InstanceRecord, RestoreProgress, RestoreRecord, SnapshotRecord, SnapshotState,
+            VolumeRecord,
+        },
     },
     quota::{Quota, gib},
     spec::{self, InvalidField},
 };
 
 /// The limit per instance, chosen so that an instance and its snapshots can be removed in one commit.
-const SNAPSHOTS_MAX: usize = 100;
+pub(crate) const SNAPSHOTS_MAX: usize = 100;
 
 /// Requests a snapshot of all disks of an instance.
 #[derive(Debug)]
@@ -111,6 +114,8 @@ pub(crate) struct FinishSnapshot {
     pub(crate) id: Uuid,
     /// Success, or the error message.
     pub(crate) outcome: Result<(), String>,
+    /// The replicas that have taken the snapshot too.
+    pub(crate) copies: Vec<CopiedSnapshot>,
 }
 
 impl Change for FinishSnapshot {
@@ -121,6 +126,7 @@ impl Change for FinishSnapshot {
         if record.state != SnapshotState::Wanted {
             return Ok(());
         }
+        transaction.add_snapshot_copies(self.id, &self.copies).await?;
         let (state, error) = match &self.outcome {
             Ok(()) => (SnapshotState::Ready, String::new()),
             Err(error) => (SnapshotState::Failed, error.clone()),
@@ -212,7 +218,9 @@ impl Change for RestoreSnapshot {
             .records
             .require_unchanged(keys::object(Kind::Snapshot, transaction.project, snapshot), snapshot_version);
         let count = record.restore.map_or(0, |restore| restore.count) + 1;
-        let restore = Some(RestoreRecord { count, snapshot, generation: record.generation + 1 });
+        let generation = record.generation + 1;
+        let restore =
+            Some(RestoreRecord { count, snapshot, generation, progress: RestoreProgress::Requested });
         transaction.bump_generation(id, version, InstanceRecord { restore, ..record }, "restore")
     }
 }

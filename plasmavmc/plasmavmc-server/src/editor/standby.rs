@@ -1,6 +1,6 @@
 //! Records the node that an instance would fail over to, and points its replicas there.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
@@ -21,13 +21,15 @@ pub(crate) struct AssignStandby<'a> {
     /// The instance's node.
     pub(crate) node: &'a str,
     pub(crate) relocation: Relocation,
+    /// Whether the disks have just been read in full. Otherwise, no good replica is given up.
+    pub(crate) is_source_verified: bool,
 }
 
 impl Change for AssignStandby<'_> {
     type Output = Option<String>;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Option<String>, EditError> {
-        let Self { id, node, relocation } = *self;
+        let Self { id, node, relocation, is_source_verified } = *self;
         let (version, record): (_, InstanceRecord) = transaction.object(Kind::Instance, id).await?;
         if record.machine != node {
             return Err(EditError::Missing { kind: Kind::Instance, id_or_name: id.to_string() });
@@ -54,6 +56,9 @@ impl Change for AssignStandby<'_> {
             };
             standby_node = failover.standby_node(relocation).ok();
             if let Some(standby_node) = &standby_node {
+                if !is_source_verified && !failover.replicas_given_up_for(standby_node).is_empty() {
+                    return Err(EditError::Precondition("the disks must be read before their replicas move"));
+                }
                 transaction.relocate_replicas(volumes, standby_node).await?;
             }
         }
@@ -68,7 +73,7 @@ impl Change for AssignStandby<'_> {
 
 impl Transaction<'_, '_> {
     /// Reserves space for the volumes' replicas on `node`. Their node then copies them.
-    async fn relocate_replicas(&mut self, volumes: Volumes, node: &str) -> Result<(), EditError> {
+    pub(super) async fn relocate_replicas(&mut self, volumes: Volumes, node: &str) -> Result<(), EditError> {
         let mut sizes_gib = BTreeMap::new();
         let mut released = BTreeMap::<String, Vec<Uuid>>::new();
         for (id, version, volume) in volumes {
@@ -88,7 +93,7 @@ impl Transaction<'_, '_> {
 
 /// Points a volume's replica at another node. The previous file stays until the new one is in sync.
 pub(super) fn with_replica_on(node: &str, mut volume: VolumeRecord) -> VolumeRecord {
-    volume.former_replicas.extend(volume.twin.replace(node.to_owned()));
+    volume.former_replicas.extend(volume.twin.take());
     volume.former_replicas.remove(node);
-    VolumeRecord { copies: BTreeSet::new(), ..volume }
+    volume.with_empty_replica(Some(node.to_owned()))
 }

@@ -2,6 +2,7 @@
 
 mod capacity;
 mod devices;
+mod drives;
 mod groups;
 mod images;
 mod imports;

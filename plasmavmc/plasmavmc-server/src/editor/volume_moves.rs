@@ -1,8 +1,6 @@
 //! Moving detached volumes between nodes. The destination is recorded as the volume's replica node (`twin`)
 //! until the copy completes.
 
-use std::collections::BTreeSet;
-
 use metadata_store::Version;
 use uuid::Uuid;
 
@@ -45,7 +43,7 @@ impl Change for BeginVolumeMove<'_> {
             transaction.release_reservations([(previous.clone(), vec![id])].into(), None).await?;
             transaction.request_file_deletion(id, previous).await?;
         }
-        let record = VolumeRecord { twin: Some(destination.clone()), copies: BTreeSet::new(), ..record };
+        let record = record.with_empty_replica(Some(destination.clone()));
         transaction.replace((Kind::Volume, id), version, &record)?;
         Ok(destination)
     }

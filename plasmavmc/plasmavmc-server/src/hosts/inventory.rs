@@ -181,6 +181,7 @@ impl Inventory {
             instances: reservations.instances.len(),
             reservations,
             is_cordoned: node.is_cordoned,
+            is_drained: self.cordons.get(name).is_some_and(|(_, cordon)| cordon.is_drain),
             is_dead: node.is_dead,
         })
     }

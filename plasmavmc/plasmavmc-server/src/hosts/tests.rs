@@ -47,6 +47,7 @@ async fn cache_combines_host_cordon_and_reservations() {
         reservations: Arc::new(reserved),
         instances: 1,
         is_cordoned: true,
+        is_drained: false,
         is_dead: false,
     };
     let cache_is_current = async || {

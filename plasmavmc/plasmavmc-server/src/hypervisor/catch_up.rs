@@ -145,7 +145,7 @@ impl Monitor {
     }
 
     /// Waits for the requests on one connection to a replica, and makes them durable.
-    async fn flush_replica(&self, disk: Uuid, role: BlockRole) -> Result<(), HypervisorError> {
+    pub(super) async fn flush_replica(&self, disk: Uuid, role: BlockRole) -> Result<(), HypervisorError> {
         // QMP has no flush command, but reopening a node drains and flushes it.
         let result = self.execute(Reopen::with_options(qemu_json::replica_node(disk, role))).await;
         if matches!(result, Err(HypervisorError::CommandFailed(..))) {

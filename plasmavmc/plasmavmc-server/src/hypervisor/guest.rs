@@ -238,6 +238,11 @@ impl Guest {
         self.0.monitor.failed_nodes().borrow().iter().any(|node| BlockRole::is_remote(node))
     }
 
+    /// Whether the local file of a mirrored disk has ever failed a request.
+    pub(crate) fn has_had_local_failure(&self) -> bool {
+        self.0.monitor.failed_nodes().borrow().iter().any(|node| !BlockRole::is_remote(node))
+    }
+
     /// Pauses the guest's vCPUs.
     pub(crate) async fn pause(&self) -> Result<(), HypervisorError> {
         self.0.monitor.execute(Stop {}).await.map(drop)

@@ -288,6 +288,20 @@ impl GuestDir {
         }
     }
 
+    /// Sends the kill signal to the guest itself, whatever state its guard is in.
+    pub(super) fn signal_guest(&self) -> io::Result<()> {
+        let Some(pid) = self.guest_pid()? else { return Ok(()) };
+        let result = match pidfd_open(pid, PidfdFlags::empty()) {
+            // The process still holds the lock, so its PID was not reused.
+            Ok(process) if self.guest_pid()? == Some(pid) => pidfd_send_signal(process, Signal::KILL),
+            result => result.map(drop),
+        };
+        match result {
+            Ok(()) | Err(Errno::SRCH) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// Kills the guard, which also kills the guest, and waits for both to exit.
     pub(super) async fn kill_processes(&self) -> io::Result<()> {
         while let Some(process) = self.pidfd()? {

@@ -1,10 +1,14 @@
 //! What can be learned about, and done to, a QEMU process without its monitor.
 
-use std::{fs, io, path::Path};
+use std::{fs, io, path::Path, time::Duration};
 
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::{Hypervisor, guest_dir::GuestDir};
+
+/// How long a killed guest gets to exit and release its memory.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A QEMU process's use of storage, as the kernel reports it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -20,6 +24,13 @@ impl Hypervisor {
     pub(crate) fn storage_activity(&self, id: Uuid) -> Option<StorageActivity> {
         let pid = GuestDir::open(self.guest_path(id)).ok()??.guest_pid().ok()??;
         Some(read_activity(Path::new(&format!("/proc/{}", pid.as_raw_nonzero()))))
+    }
+
+    /// Ensures that a guest executes nothing more. Its process may remain for as long as a drive hangs.
+    pub(crate) async fn fence(&self, id: Uuid) -> io::Result<()> {
+        let Some(dir) = GuestDir::open(self.guest_path(id))? else { return Ok(()) };
+        dir.signal_guest()?;
+        timeout(EXIT_TIMEOUT, dir.kill_processes()).await.unwrap_or(Ok(()))
     }
 
     /// Sends a guest's processes the kill signal, without waiting for them to exit.

@@ -144,6 +144,27 @@ impl Guest {
         monitor.resume_if(was_running).await
     }
 
+    /// Pauses the guest, and detaches those of these disks' replicas that are active, once they have all writes.
+    /// Returns those disks and whether the guest was running. The guest must not resume until each replica is
+    /// attached again or recorded as out of sync.
+    pub(crate) async fn pause_and_release_mirrors(
+        &self,
+        disks: &[Uuid],
+    ) -> Result<(Vec<Uuid>, bool), HypervisorError> {
+        let _guard = self.lock_devices().await;
+        let monitor = self.monitor();
+        let was_running = monitor.pause_if_running().await?;
+        let mut released = Vec::new();
+        for (disk, state) in monitor.mirror_states(disks).await? {
+            // A failed flush leaves the replica attached, in the failed state.
+            if state == MirrorState::Active && monitor.flush_replica(disk, BlockRole::Replica).await.is_ok() {
+                monitor.remove_replica(disk).await?;
+                released.push(disk);
+            }
+        }
+        Ok((released, was_running))
+    }
+
     /// Temporarily removes mirroring, for QEMU operations that need a plain file. If there is a replica,
     /// the guest stays paused until [`Self::restore_mirrors`]. Returns those disks and whether the guest must
     /// be resumed.

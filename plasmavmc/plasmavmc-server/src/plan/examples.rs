@@ -86,6 +86,7 @@ pub(crate) fn instance(volumes: &[Uuid], ports: &[Uuid]) -> InstanceRecord {
         is_going: false,
         token: String::new(),
         stamp: Stamp::default(),
+        handover: None,
     }
 }
 
@@ -106,6 +107,7 @@ pub(crate) fn volume() -> VolumeRecord {
         backup: None,
         pool: String::new(),
         former_replicas: BTreeSet::new(),
+        replica_snapshots: BTreeMap::new(),
         deletion_protection: false,
         volume_type: String::new(),
         zone: String::new(),

@@ -1,4 +1,4 @@
-//! Claims on the instances and snapshots that this process is transferring.
+//! Claims on the instances, volumes and snapshots that this process is transferring.
 
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -6,13 +6,18 @@ mod interfaces;
 mod lease;
 mod migration;
 mod prepare;
+mod replica_snapshots;
 mod replicas;
+mod restores;
 mod snapshots;
 
 use std::{sync::Arc, time::Duration};
 
 use photon_runtime::errors::chain;
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::{Semaphore, watch},
+    time::timeout,
+};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -21,6 +26,7 @@ use super::{
     backup_views::ViewRequests,
     claims::Claims,
     guests::Guests,
+    handovers::Handovers,
     host_shutdown::HostShutdown,
     journal::Journal,
     lease::Lease,
@@ -28,6 +34,8 @@ use super::{
     observed::{ObservedState, StepOutput},
     protection::ProtectionChecks,
     silence::HungGuests,
+    snapshot_transfers::SnapshotTransfers,
+    source_checks::SourceChecks,
     start_order::StartOrder,
     steps::Step,
     templates::Templates,
@@ -59,7 +67,7 @@ pub(super) struct NodeServices {
     pub(super) copies: Copies,
     /// Connections to this node's replicas on other nodes.
     pub(super) tunnels: Tunnels,
-    /// How long a replica's node may be down before the replica is placed elsewhere.
+    /// How long a replica's node may be down or cordoned before the replica is placed elsewhere.
     pub(super) replica_wait: Duration,
     pub(super) images: Images,
     pub(super) networks: Networks,
@@ -69,6 +77,10 @@ pub(super) struct NodeServices {
     pub(super) journal: Journal,
     pub(super) guests: Guests,
     pub(super) hung_guests: HungGuests,
+    pub(super) handovers: Handovers,
+    pub(super) source_checks: SourceChecks,
+    /// Held while a replica in sync is being replaced to add snapshots.
+    pub(super) replacement_slot: Arc<Semaphore>,
     pub(super) start_order: StartOrder,
     pub(super) templates: Templates,
     pub(super) lease: Lease,
@@ -91,6 +103,7 @@ pub(super) struct Job<'a> {
     pub(super) instance: Option<&'a Arc<Instance>>,
     pub(super) observed: &'a ObservedState,
     pub(super) guest: Option<&'a Guest>,
+    pub(super) transfers: &'a SnapshotTransfers,
     /// The latest desired state, which may be newer than `instance`.
     pub(super) desired: &'a watch::Receiver<Option<Arc<Instance>>>,
 }
@@ -124,9 +137,9 @@ impl<'a> Job<'a> {
             }
             Step::RemoveDisk(id) => without_output(self.guest()?.remove_disk(id).await),
             Step::GrowDisk(id) => self.grow_disk(id).await,
-            Step::JoinCopy(id) => self.attach_replica(id).await,
+            Step::JoinCopy(id) => Box::pin(self.join_replica(id)).await,
             Step::PartCopy(id) => self.detach_replica(id).await,
-            Step::FillCopy(id) => self.start_replica_sync(id).await,
+            Step::FillCopy(id) => Box::pin(self.start_replica_sync(id)).await,
             Step::CountCopy(id) => self.finish_replica_sync(id).await,
             Step::LimitIo => self.limit_io().await,
             Step::AddNic(id) => self.add_nic(id).await,
@@ -135,12 +148,12 @@ impl<'a> Job<'a> {
             Step::Unplug(id) => {
                 without_output(self.services.networks.unplug(self.instance()?.project(), id).await)
             }
-            Step::TakeSnapshot(id) => Ok(StepOutput::Snapshot(self.take_snapshot(id).await)),
+            Step::TakeSnapshot(id) => Ok(StepOutput::Snapshot(Box::pin(self.take_snapshot(id)).await)),
             Step::EndSnapshot(id) => self.record_snapshot_outcome(id).await,
-            Step::DropSnapshot(id) => self.drop_snapshot(id).await,
+            Step::DropSnapshot(id) => Box::pin(self.drop_snapshot(id)).await,
             Step::ForgetSnapshot(id) => self.forget_snapshot(id).await,
             Step::CheckRestore(snapshot) => self.check_restore(snapshot).await,
-            Step::Restore(snapshot) => self.restore(snapshot).await,
+            Step::Restore(snapshot) => Box::pin(self.restore(snapshot)).await,
             Step::Iso(image) => {
                 let cached = self.fetch_image(image).await?;
                 Ok(StepOutput::Iso(image, cached.disk.unwrap_or_default()))
@@ -148,7 +161,9 @@ impl<'a> Job<'a> {
             Step::ChangeCdrom(image) => self.change_cdrom(CdDrive::Boot, image).await,
             Step::ChangeDriverCdrom(image) => self.change_cdrom(CdDrive::Drivers, image).await,
             Step::ReleaseVolume(volume) => self.release_volume(volume).await,
-            Step::SendSnapshots(id, _) => Box::pin(self.send_snapshots(id)).await,
+            Step::SendSnapshots(id) => Box::pin(self.send_snapshots(id)).await,
+            Step::CommitSnapshots(id) => Box::pin(self.commit_snapshots(id)).await,
+            Step::RedirectCopies => Box::pin(self.redirect_replicas()).await,
             Step::Migrate => Box::pin(self.migrate()).await,
             Step::SettleMigration => self.roll_back(FailedChange::Move, "the move was interrupted").await,
             Step::Activate => self.activate().await,
@@ -233,10 +248,14 @@ impl<'a> Job<'a> {
     /// Waits briefly for the cached records to reflect a commit, so that the step is not repeated.
     async fn wait_for_record_change(self) {
         let previous = self.instance.map(|instance| instance.record());
+        self.wait_for_cache(|latest| Some(latest.record()) != previous).await;
+    }
+
+    /// Waits briefly until the cached records satisfy a condition, or the instance has left them.
+    async fn wait_for_cache(self, is_current: impl Fn(&Instance) -> bool + Send) {
         let mut desired = self.desired.clone();
-        let record_changed =
-            desired.wait_for(|latest| latest.as_ref().map(|instance| instance.record()) != previous);
-        drop(timeout(Duration::from_secs(1), record_changed).await);
+        let updated = desired.wait_for(move |latest| latest.as_deref().is_none_or(&is_current));
+        drop(timeout(Duration::from_secs(1), updated).await);
     }
 
     async fn change_cdrom(self, drive: CdDrive, image: Option<Uuid>) -> Result<StepOutput, Failure> {

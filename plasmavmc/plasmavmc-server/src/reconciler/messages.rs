@@ -138,7 +138,8 @@ fn wait_reason(record: &InstanceRecord, observed: &ObservedState, now: Instant) 
         return format!("the guest was asked to switch itself off, and may take {remaining_s} s more");
     }
     if let Some(node) = &record.destination {
-        return format!("its disks are being copied to node {node}");
+        let subject = if observed.replication.is_sending_snapshots() { "snapshots" } else { "disks" };
+        return format!("its {subject} are being copied to node {node}");
     }
     if observed.run.is_none() && record.power != Power::Off && record.recovers && !observed.holds_lease {
         return "it is waiting for this node to acquire its lease in the metadata store".to_owned();
@@ -174,10 +175,13 @@ fn step_message(step: Step) -> Option<&'static str> {
         Step::RemoveDisk(_) | Step::ReleaseVolume(_) => {
             "a volume is being detached; waiting for the guest to release it"
         }
-        Step::JoinCopy(_) | Step::PartCopy(_) | Step::FillCopy(_) | Step::CountCopy(_) => {
-            "its disk copies on another node are being synchronized"
-        }
-        Step::Arrive | Step::SendSnapshots(..) | Step::Migrate | Step::SettleMigration | Step::Activate => {
+        Step::JoinCopy(_)
+        | Step::PartCopy(_)
+        | Step::FillCopy(_)
+        | Step::CountCopy(_)
+        | Step::SendSnapshots(_)
+        | Step::CommitSnapshots(_) => "its disk copies on another node are being synchronized",
+        Step::Arrive | Step::RedirectCopies | Step::Migrate | Step::SettleMigration | Step::Activate => {
             "it is being moved"
         }
         Step::Iso(_) | Step::ChangeCdrom(_) | Step::ChangeDriverCdrom(_) => "its CD is being changed",

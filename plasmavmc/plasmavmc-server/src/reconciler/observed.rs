@@ -15,6 +15,7 @@ use super::{
     steps::Step,
 };
 use crate::{
+    editor::CopiedSnapshot,
     hypervisor::{Boot, Disk, Guest, GuestExit, GuestSpec, MirrorState, Nic},
     metadata::records::InstanceRecord,
     plan::Instance,
@@ -49,6 +50,8 @@ pub(super) struct ObservedState {
     pub(super) kernel: Option<Boot>,
     pub(super) seed: Option<Vec<u8>>,
     pub(super) snapshots: BTreeMap<Uuid, SnapshotProgress>,
+    /// The replicas that have taken each snapshot whose outcome is not recorded yet.
+    pub(super) snapshot_copies: BTreeMap<Uuid, Vec<CopiedSnapshot>>,
     /// Completed cleanup and move steps, which must not be repeated.
     pub(super) completed_steps: BTreeSet<Step>,
     pub(super) crash: Option<Crash>,
@@ -93,7 +96,10 @@ pub(super) enum StepOutput {
         status: (bool, Option<String>),
         mirrors: BTreeMap<Uuid, MirrorState>,
     },
-    Snapshot(Result<(), String>),
+    /// The outcome of a snapshot, with the replicas that have it, or of the check before a restore.
+    Snapshot(Result<Vec<CopiedSnapshot>, String>),
+    /// The disks were restored, and the replicas that are in sync are identical to them.
+    RestoredWithReplicas,
     /// A started or adopted guest for the worker to manage. It may already have exited.
     Guest(Guest),
 }
@@ -210,6 +216,7 @@ impl ObservedState {
         self.disks.retain(|id, _| is_attached(id));
         self.sizes.retain(|id, _| is_attached(id));
         self.snapshots.retain(|id, _| instance.snapshots.contains_key(id));
+        self.snapshot_copies.retain(|id, _| instance.snapshots.contains_key(id));
         self.seed = None;
         self.leased = None;
         self.isos.retain(|id, _| record.cd_images().any(|image| image == *id));
@@ -237,6 +244,9 @@ impl ObservedState {
         instance: Option<&Instance>,
         now: Instant,
     ) {
+        if let Step::Restore(_) = step {
+            self.history.is_clean = matches!(output, StepOutput::RestoredWithReplicas);
+        }
         match output {
             StepOutput::Disk(disk) => drop(self.disks.insert(disk.id, disk)),
             StepOutput::Kernel(boot) => self.kernel = Some(boot),
@@ -261,10 +271,11 @@ impl ObservedState {
             }
             StepOutput::Snapshot(outcome) => {
                 if let Step::TakeSnapshot(id) = step {
-                    self.snapshots.insert(id, SnapshotProgress::Taken(outcome));
+                    self.snapshot_copies.insert(id, outcome.clone().unwrap_or_default());
+                    self.snapshots.insert(id, SnapshotProgress::Taken(outcome.map(drop)));
                 }
             }
-            StepOutput::Done | StepOutput::Guest(_) => {}
+            StepOutput::Done | StepOutput::RestoredWithReplicas | StepOutput::Guest(_) => {}
         }
         if let Some(run) = &mut self.run {
             run.apply_step(step, instance, now);
@@ -297,14 +308,11 @@ impl ObservedState {
             Step::Restore(_) => {
                 let restore = instance.and_then(|instance| instance.record().restore);
                 self.history.restores = restore.map_or(self.history.restores, |restore| restore.count);
-                // The disks now have their sizes from the time of the snapshot, and differ from their
-                // replicas.
-                self.history.is_clean = false;
+                // The disks now have their sizes from the time of the snapshot.
                 self.disks.clear();
                 self.sizes.clear();
             }
             Step::Arrive
-            | Step::SendSnapshots(..)
             | Step::DeletePorts
             | Step::LeaveDisk(_)
             | Step::ForgetGuest

@@ -16,6 +16,7 @@ const NAMES_MAX: usize = 3;
 #[derive(Debug)]
 pub(super) struct ProtectionChecks {
     failover: Condition,
+    snapshots: Condition,
     backups: Condition,
     fencing: Condition,
 }
@@ -29,6 +30,7 @@ impl ProtectionChecks {
         };
         Self {
             failover: condition("failover"),
+            snapshots: condition("snapshots"),
             backups: condition("instance backups"),
             fencing: condition("fencing"),
         }
@@ -37,6 +39,10 @@ impl ProtectionChecks {
 
 fn report(condition: &Condition, count: &Gauge, instances: &[String], problem: &str, fix: &str) {
     count.set(i64::try_from(instances.len()).unwrap_or(i64::MAX));
+    warn(condition, instances, problem, fix);
+}
+
+fn warn(condition: &Condition, instances: &[String], problem: &str, fix: &str) {
     if instances.is_empty() {
         condition.ok();
         return;
@@ -85,6 +91,16 @@ impl Reconciler {
             instances,
             "unprotected instances cannot fail over",
             "photon vm show ID --all-projects; wait for its replica, start, uncordon or add a node, or restart the instance",
+        );
+    }
+
+    /// Reports the instances that could fail over, but would lose snapshots.
+    pub(super) fn report_unprotected_snapshots(&self, instances: &[String]) {
+        warn(
+            &self.services.protection.snapshots,
+            instances,
+            "instances have snapshots without a replica",
+            "photon vm snapshot list --all-projects; they are copied while the instance runs and all nodes are upgraded",
         );
     }
 

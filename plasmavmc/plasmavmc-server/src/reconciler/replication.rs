@@ -11,7 +11,11 @@ use std::{
 use uuid::Uuid;
 
 use super::{run::Run, steps::Step};
-use crate::{hypervisor::MirrorState, plan::Instance};
+use crate::{
+    hypervisor::MirrorState,
+    metadata::records::{SnapshotRecord, SnapshotState},
+    plan::Instance,
+};
 
 /// Bounds on the delay before retrying after a replica could not be synchronized.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
@@ -21,11 +25,47 @@ const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(120);
 /// A replica that is lost this long after it could reconnect starts with the shortest delay again.
 const STABLE_TIME: Duration = Duration::from_secs(120);
 
+/// The state of the copy of a disk's snapshots to its replica's node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TransferState {
+    /// With the percentage done.
+    Sending(u8),
+    /// All snapshots are in a new file there, which has yet to replace the replica.
+    Staged,
+    RecentlyFailed,
+}
+
+/// Returns the snapshots that a disk's replica should have.
+pub(super) fn required_snapshots(instance: &Instance, disk: Uuid) -> BTreeSet<Uuid> {
+    let is_required = |snapshot: &SnapshotRecord| {
+        snapshot.state == SnapshotState::Ready && !snapshot.is_temporary && snapshot.volumes.contains(&disk)
+    };
+    instance.snapshots.iter().filter(|(_, snapshot)| is_required(snapshot)).map(|(id, _)| *id).collect()
+}
+
+/// Whether a disk has snapshots that its replica does not have.
+pub(super) fn lacks_snapshots(instance: &Instance, disk: Uuid) -> bool {
+    let is_copied =
+        |id| instance.volumes.get(&disk).is_some_and(|volume| volume.replica_snapshots.contains_key(id));
+    !required_snapshots(instance, disk).iter().all(is_copied)
+}
+
+/// Whether the cached records lack the outcome of a snapshot, so that [`required_snapshots`] may be incomplete.
+pub(super) fn has_pending_snapshot(instance: &Instance) -> bool {
+    instance
+        .snapshots
+        .values()
+        .any(|snapshot| snapshot.state == SnapshotState::Wanted && !snapshot.is_temporary)
+}
+
 /// The observed state of an instance's disk replicas.
 #[derive(Debug, Default)]
 pub(super) struct ReplicationState {
     /// The mirror state of each disk, as reported by QEMU.
     pub(super) mirrors: BTreeMap<Uuid, MirrorState>,
+    pub(super) transfers: BTreeMap<Uuid, TransferState>,
+    /// Whether all nodes replicate snapshots, so that a replica in sync may be replaced to add them.
+    pub(super) may_replace_replicas: bool,
     /// Whether the mirror states may be out of date because a step failed or completed only partly.
     is_stale: bool,
     /// The node of each replica that this process set up.
@@ -83,13 +123,22 @@ impl ReplicationState {
 
     /// Returns the progress of the slowest replica that is being synchronized.
     pub(super) fn percent(&self) -> u8 {
-        self.mirrors
-            .values()
-            .filter_map(
-                |mirror| if let MirrorState::Syncing(percent) = mirror { Some(*percent) } else { None },
-            )
-            .min()
-            .unwrap_or(0)
+        let mirrors = self.mirrors.values().filter_map(|mirror| match mirror {
+            MirrorState::Syncing(percent) => Some(*percent),
+            _ => None,
+        });
+        mirrors.chain(self.transfer_percents()).min().unwrap_or(0)
+    }
+
+    fn transfer_percents(&self) -> impl Iterator<Item = u8> {
+        self.transfers.values().filter_map(|transfer| match transfer {
+            TransferState::Sending(percent) => Some(*percent),
+            _ => None,
+        })
+    }
+
+    pub(super) fn is_sending_snapshots(&self) -> bool {
+        self.transfer_percents().next().is_some()
     }
 
     pub(super) fn is_syncing(&self) -> bool {
@@ -177,19 +226,45 @@ impl ReplicationState {
         disks.filter(|id| run.disks.contains(id)).filter_map(step).collect()
     }
 
+    /// Returns the next step toward a replica that is in sync and has all of a disk's snapshots.
+    pub(super) fn copy_step(&self, instance: &Instance, id: Uuid) -> Option<Step> {
+        let is_in_sync = self.is_in_sync(instance, id);
+        match (self.transfers.get(&id), self.mirror_state(instance, id)) {
+            (Some(TransferState::Sending(_)), _) => None,
+            (Some(TransferState::Staged), MirrorState::Unmirrored) if !is_in_sync => {
+                Some(Step::CommitSnapshots(id))
+            }
+            (Some(TransferState::Staged), _) => Some(Step::PartCopy(id)),
+            (_, MirrorState::Syncing(_)) => None,
+            (_, MirrorState::Active) if is_in_sync => {
+                lacks_snapshots(instance, id).then_some(Step::SendSnapshots(id))
+            }
+            (_, MirrorState::Synced | MirrorState::Active) => Some(Step::CountCopy(id)),
+            (_, MirrorState::Unmirrored | MirrorState::Failed) => Some(Step::FillCopy(id)),
+        }
+    }
+
     /// Returns the next step that can run while the guest is running.
     pub(super) fn background_step(&self, instance: &Instance, run: &Run, now: Instant) -> Option<Step> {
-        if !instance.record().recovers || self.is_syncing() {
+        let is_busy = self.is_syncing() || self.retry_delay(now).is_some() || has_pending_snapshot(instance);
+        if !instance.record().recovers || is_busy {
             return None;
         }
-        let is_retry_due = self.retry_delay(now).is_none();
-        let mut disks = instance.record().disks.iter().map(|disk| disk.volume);
-        disks.find_map(|id| match (self.mirror_state(instance, id), self.is_in_sync(instance, id)) {
-            _ if !is_retry_due || !run.disks.contains(&id) => None,
-            (MirrorState::Synced, _) | (MirrorState::Active, false) => Some(Step::CountCopy(id)),
-            (MirrorState::Active, true) if self.unconfirmed.contains(&id) => Some(Step::CountCopy(id)),
-            (MirrorState::Unmirrored, false) => Some(Step::FillCopy(id)),
-            _ => None,
+        let disks =
+            instance.record().disks.iter().map(|disk| disk.volume).filter(|id| run.disks.contains(id));
+        // Protecting the disks comes before protecting their snapshots.
+        let may_replace = self.may_replace_replicas && disks.clone().all(|id| self.is_in_sync(instance, id));
+        disks.into_iter().find_map(|id| {
+            let mirror = self.mirror_state(instance, id);
+            let is_in_sync = self.is_in_sync(instance, id);
+            if mirror == MirrorState::Active && is_in_sync && self.unconfirmed.contains(&id) {
+                return Some(Step::CountCopy(id));
+            }
+            self.copy_step(instance, id).filter(|step| match step {
+                Step::SendSnapshots(_) => may_replace && !self.transfers.contains_key(&id),
+                Step::FillCopy(_) => mirror == MirrorState::Unmirrored && !is_in_sync,
+                _ => true,
+            })
         })
     }
 

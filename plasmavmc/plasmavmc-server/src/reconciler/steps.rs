@@ -86,8 +86,12 @@ pub(super) enum Step {
     ChangeDriverCdrom(Option<Uuid>),
     /// Record that no guest uses a detaching volume any more.
     ReleaseVolume(Uuid),
-    /// Copy a disk's snapshots to the destination, for the move requested at the given generation.
-    SendSnapshots(Uuid, u64),
+    /// Start copying a disk's snapshots to the node of its replica, which is in sync but lacks some.
+    SendSnapshots(Uuid),
+    /// Replace a detached replica with the file that has received the snapshots.
+    CommitSnapshots(Uuid),
+    /// Read the disks, and then give up their replicas for ones on the destination.
+    RedirectCopies,
     /// Copy the guest's memory to the destination, and try to commit the move.
     Migrate,
     /// Resolve a move whose commit has an unknown outcome, rolling it back if it was not committed.
@@ -131,7 +135,7 @@ impl Step {
                 | Self::ReleasePort(_)
                 | Self::Seed
                 | Self::Iso(_)
-                | Self::SendSnapshots(..)
+                | Self::RedirectCopies
         )
     }
 }

@@ -114,7 +114,7 @@ impl Sweeper {
         }
     }
 
-    /// Processes each pool's trash, releases unused vCPUs and checks for orphans.
+    /// Processes each pool's trash, releases unused vCPUs and replicas, and checks for orphans.
     async fn review(&mut self, released: &mut BTreeMap<String, ReleaseTimes>) {
         let mut pools = self.services.volumes.pools().available();
         pools.push(String::new());
@@ -127,6 +127,7 @@ impl Sweeper {
         self.log_failure("vCPUs", self.release_cpus(&plan).await);
         self.log_failure("incoming guests", self.services.clear_incoming(&plan).await);
         self.log_failure("temporary snapshots", self.services.clear_temporary_snapshots(&plan).await);
+        self.log_failure("unneeded replicas", self.services.drop_unneeded_replicas(&plan).await);
         let unknown = self.report_unknown_volumes(&plan).await;
         self.log_failure("unknown volumes", unknown);
     }

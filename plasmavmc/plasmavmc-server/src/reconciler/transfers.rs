@@ -7,7 +7,7 @@ use metadata_store::Version;
 use plasmavmc_proto::v1::{ImageSpec, TransferUpdate};
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tonic::Status;
 use uuid::Uuid;
@@ -25,6 +25,7 @@ use crate::{
 };
 
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
+const CLAIM_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A snapshot that is being read. Once this is dropped, the sweeper deletes the snapshot.
 pub(crate) struct TemporarySnapshot {
@@ -163,9 +164,16 @@ impl Reconciler {
             return Ok(());
         }
         let _permit = self.services.transfers.acquire(&volume.project).await?;
+        // Without the claim, the destination would be deleted as an unneeded replica.
+        let _claim = loop {
+            match self.services.claims.try_claim(id) {
+                Some(claim) => break claim,
+                None => sleep(CLAIM_RETRY_DELAY).await,
+            }
+        };
         let (destination, begin_version) =
             editor.edit(&volume.project, author, &BeginVolumeMove { id, from: node, to }).await?;
-        let result = copies.send(tunnels, (id, &destination), true, progress).await;
+        let result = copies.send(tunnels, id, &destination, progress).await;
         editor
             .edit(
                 &volume.project,

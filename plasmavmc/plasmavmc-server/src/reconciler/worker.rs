@@ -22,9 +22,14 @@ use super::{
     journal::History,
     messages,
     observed::ObservedState,
+    snapshot_transfers::SnapshotTransfers,
     steps::{Next, Step, has_powered_itself_off, next},
 };
-use crate::{hypervisor::Guest, metadata::records::Power, plan::Instance};
+use crate::{
+    hypervisor::Guest,
+    metadata::records::{Power, RestoreProgress, RestoreRecord},
+    plan::Instance,
+};
 
 /// Interval between polls of a settled guest's state. A guest pauses by itself when its disk is full.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -51,6 +56,7 @@ pub(super) struct Worker {
     instance: DesiredInstance,
     observed: ObservedState,
     guest: Option<Guest>,
+    transfers: SnapshotTransfers,
     backoff: Backoff,
     /// The history last written to the journal, if any.
     persisted_history: Option<History>,
@@ -75,6 +81,7 @@ impl Worker {
             instance: None,
             observed,
             guest: None,
+            transfers: SnapshotTransfers::default(),
             backoff: Backoff::default(),
             persisted_history,
         }
@@ -98,6 +105,7 @@ impl Worker {
                 self.wait(Some(STORE_RETRY_DELAY)).await;
                 continue;
             }
+            self.poll_transfers();
             self.observed.holds_lease = self.services.lease.is_valid();
             self.observed.awaits_turn = self.services.start_order.must_wait(self.id, Instant::now());
             match next(self.instance.as_deref(), &self.observed, Instant::now()) {
@@ -207,8 +215,12 @@ impl Worker {
         if let Some(instance) = &desired {
             if self.persisted_history.is_none() && self.instance.is_none() {
                 // Without a journal, it is unknown whether the last restore was done. Assume so, because
-                // repeating it would lose later writes.
-                self.observed.history.restores = instance.record().restore.map_or(0, |restore| restore.count);
+                // repeating it would lose later writes, unless a failover is known to have interrupted it.
+                let completed = |restore: RestoreRecord| match restore.progress {
+                    RestoreProgress::Interrupted => restore.count.saturating_sub(1),
+                    _ => restore.count,
+                };
+                self.observed.history.restores = instance.record().restore.map_or(0, completed);
             }
             self.observed.history.lifecycle = instance.record().lifecycle;
             self.observed.on_desired_change(instance);
@@ -230,6 +242,9 @@ impl Worker {
         {
             messages::BOOTED_WITHOUT_TEMPLATE.clone_into(&mut status.reason);
         }
+        if let Some(percent) = self.services.source_checks.percent(|id| instance.volumes.contains_key(id)) {
+            status.percent = status.percent.max(percent);
+        }
         self.services.reports.set_status(self.id, status);
         self.observed.history.generation = record.generation;
         self.observed.history.runs = self.observed.run.is_some();
@@ -243,7 +258,9 @@ impl Worker {
         if self.run_replication_step(&instance).await {
             return;
         }
-        let delay = if self.observed.replication.is_syncing() { FAST_POLL_INTERVAL } else { POLL_INTERVAL };
+        let is_copying =
+            self.observed.replication.is_syncing() || self.observed.replication.is_sending_snapshots();
+        let delay = if is_copying { FAST_POLL_INTERVAL } else { POLL_INTERVAL };
         // The replica may have failed during this pass, which `wait` would not notice.
         let delay = if self.has_failed_mirror() { DETACH_RETRY_DELAY } else { delay };
         let delay = self.observed.replication.retry_delay(Instant::now()).unwrap_or(delay).min(delay);

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::locks::VolumeLocks;
 use crate::{
-    editor::{EditError, Editor},
+    editor::{EditError, Editor, Stored},
     metadata::{
         keys::{self, Kind},
         records::{DeletionRecord, OrphansRecord, VolumeRecord},
@@ -51,6 +51,7 @@ impl Files {
             close.await?;
             if applies_to_file {
                 self.dispose(volume).await?;
+                self.delete_previous(volume).await?;
                 tracing::info!(%volume, "deleted a volume's files");
             }
         }
@@ -67,14 +68,34 @@ impl Files {
     pub(super) async fn find_orphans(&self, known: &BTreeSet<Uuid>) -> Result<BTreeSet<Uuid>, Status> {
         let mut orphans = BTreeSet::new();
         for id in self.volumes.list().await?.difference(known) {
+            self.review_returned_file(*id).await?;
             // Both records change in one commit, so read the deletion record second to avoid a false orphan.
-            if !self.is_assigned_here(*id).await?
+            if self.volumes.exists(*id)?
+                && !self.is_assigned_here(*id).await?
                 && self.deletion_record(*id).await.map_err(EditError::from)?.is_none()
             {
                 orphans.insert(*id);
             }
         }
         Ok(orphans)
+    }
+
+    /// Sets aside the file that this node had before a failover, if it has lost snapshots. Otherwise they would
+    /// stay hidden until a new replica replaces the file.
+    async fn review_returned_file(&self, id: Uuid) -> Result<(), Status> {
+        if self.volumes.replica_state(id)?.is_some() {
+            return Ok(());
+        }
+        let _guard = self.locks.lock(id).await;
+        let Stored { project, record, .. } = match self.editor.find::<VolumeRecord>(Kind::Volume, id).await {
+            Err(EditError::Missing { .. }) => return Ok(()),
+            result => result?,
+        };
+        let is_outdated = record.twin.as_deref() == Some(&*self.node) && record.copies.is_empty();
+        if is_outdated && self.volumes.replica_state(id)?.is_none() {
+            self.keep_lost_snapshots(&project, id).await?;
+        }
+        Ok(())
     }
 
     async fn deletion_record(&self, volume: Uuid) -> Result<Option<(Version, DeletionRecord)>, StoreError> {
@@ -85,14 +106,22 @@ impl Files {
     pub(super) async fn publish(&self, orphan_ids: &BTreeSet<Uuid>) -> Result<(), EditError> {
         let key = keys::orphans(&self.node);
         let store = self.editor.store();
+        let (version, published) = read::<OrphansRecord>(store, &key).await?.unwrap_or_default();
         let mut orphans = OrphansRecord::default();
         for id in orphan_ids.iter().take(ORPHANS_MAX) {
             orphans.volumes.insert(*id, self.volumes.size_bytes(*id).await.unwrap_or(0));
             if let Ok(Some(pool)) = self.volumes.pool_of(*id) {
                 orphans.pools.insert(*id, pool);
             }
+            // A file that was readable for the last report has been examined.
+            let snapshots = match published.volumes.get(id).filter(|size_bytes| **size_bytes > 0) {
+                Some(_) => published.snapshots.get(id).cloned().unwrap_or_default(),
+                None => self.lost_snapshots_in(*id).await?,
+            };
+            if !snapshots.is_empty() {
+                orphans.snapshots.insert(*id, snapshots);
+            }
         }
-        let (version, published) = read::<OrphansRecord>(store, &key).await?.unwrap_or_default();
         if published != orphans {
             store.compare_and_set(&key, version, metadata_store::encode(&orphans)?).await?;
         }

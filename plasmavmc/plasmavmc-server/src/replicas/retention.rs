@@ -31,9 +31,13 @@ impl Files {
         BackupHolds::new(self.editor.store(), keys::PREFIX)
     }
 
-    /// Deletes a volume's files, or moves them to the trash if a backup may refer to them.
+    /// Deletes a volume's files, unless they have lost snapshots or a backup may refer to them.
     pub(super) async fn dispose(&self, id: Uuid) -> Result<(), Status> {
-        let is_deleted = self.editor.owning_project(id).await.map_err(EditError::from)?.is_none();
+        let project = self.editor.owning_project(id).await.map_err(EditError::from)?;
+        if let Some(project) = &project {
+            self.keep_lost_snapshots(project, id).await?;
+        }
+        let is_deleted = project.is_none();
         let (holds, revision) = self.holds().list().await.map_err(EditError::from)?;
         if holds.iter().any(|hold| hold.covers(id, revision)) {
             self.volumes.put_in_trash(TrashEntry { is_deleted, revision, id })?;

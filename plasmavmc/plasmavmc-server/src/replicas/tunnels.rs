@@ -13,17 +13,21 @@ use photon_runtime::{
     errors::chain,
 };
 use plasmavmc_proto::v1::{
-    CloseCopyRequest, ConfirmReplicaRequest, OpenCopyRequest, OpenCopyResponse, OpenReplicaRequest,
-    OpenReplicaResponse, copies_client::CopiesClient, replicas_client::ReplicasClient,
+    ChangeReplicaSnapshotsRequest, CloseCopyRequest, ConfirmReplicaRequest, InspectReplicaRequest,
+    OpenCopyRequest, OpenCopyResponse, OpenReplicaRequest, OpenReplicaResponse, copies_client::CopiesClient,
+    replicas_client::ReplicasClient,
 };
 use tokio::{net::TcpStream, time::timeout};
 use tonic::{Code, Status, service::interceptor::InterceptedService, transport::Channel};
 use uuid::Uuid;
 
+use super::ReplicaContents;
 use crate::{editor::EditError, hosts::Hosts, hypervisor::MirrorTarget};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Leaves the other node time to find that its drive hangs.
+const INSPECTION_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long sent data may stay unacknowledged before the connection is dropped. The guest's writes stall
 /// meanwhile.
 const TCP_USER_TIMEOUT_MS: u32 = 3_000;
@@ -111,6 +115,28 @@ impl Tunnels {
         let mut client = ReplicasClient::with_interceptor(endpoint.connect_lazy(), self.tls.bearer());
         let timed_out = |_elapsed| Status::unavailable(format!("node {node} timed out confirming its copy"));
         timeout(REQUEST_TIMEOUT, client.confirm_replica(request)).await.map_err(timed_out)?.map(drop)
+    }
+
+    /// Asks a node to check its replica, and returns the replica's contents.
+    pub(crate) async fn inspect(&self, node: &str, volume: Uuid) -> Result<ReplicaContents, Status> {
+        let endpoint = self.endpoint(node).await?;
+        let mut client = ReplicasClient::with_interceptor(endpoint.connect_lazy(), self.tls.bearer());
+        let call = client.inspect_replica(InspectReplicaRequest { volume_id: volume.to_string() });
+        let timed_out = |_elapsed| Status::unavailable(format!("node {node} timed out checking its copy"));
+        let response = timeout(INSPECTION_TIMEOUT, call).await.map_err(timed_out)??.into_inner();
+        let snapshots = response.snapshot_ids.iter().filter_map(|id| id.parse().ok()).collect();
+        Ok(ReplicaContents { snapshots, sync_id: response.sync_id.parse().ok() })
+    }
+
+    /// Changes the snapshots in a node's replica. The caller sets the deadline.
+    pub(crate) async fn change_snapshots(
+        &self,
+        node: &str,
+        request: ChangeReplicaSnapshotsRequest,
+    ) -> Result<(), Status> {
+        let endpoint = self.endpoint(node).await?;
+        let mut client = ReplicasClient::with_interceptor(endpoint.connect_lazy(), self.tls.bearer());
+        client.change_replica_snapshots(request).await.map(drop)
     }
 
     /// Closes the export of a node's replica.

@@ -70,7 +70,7 @@ pub(crate) async fn publish_host(node: &str, host: &HostRecord, pools: &Pools, e
     store.opened().await;
     let mut published = None;
     loop {
-        let host = HostRecord { pools: pools.records(), ..host.clone() };
+        let host = pools.describe(host);
         // The cache shows other processes' changes, but may lag behind the last write.
         let is_cached = editor.hosts().get(node).is_some_and(|cached| cached.record == host);
         if !is_cached || published.as_ref() != Some(&host) {
@@ -82,7 +82,7 @@ pub(crate) async fn publish_host(node: &str, host: &HostRecord, pools: &Pools, e
                 }
             };
         }
-        timeout_at(next_tick(CHECK_INTERVAL).deadline(), pools.until_changed(&host.pools)).await.ok();
+        timeout_at(next_tick(CHECK_INTERVAL).deadline(), pools.until_changed(&host)).await.ok();
     }
 }
 

@@ -114,6 +114,7 @@ fn blank() -> InstanceRecord {
         rollback: None,
         backup_schedule: None,
         stamp: Stamp::default(),
+        handover: None,
     }
 }
 

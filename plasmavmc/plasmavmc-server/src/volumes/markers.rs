@@ -59,11 +59,6 @@ impl Volumes {
         remove_if_exists(&self.creation_marker(id))
     }
 
-    /// Records the version of the volume's record at which a replica is started on this node.
-    pub(crate) fn mark_replica(&self, id: Uuid, version: u64) -> io::Result<()> {
-        fs::write(self.replica_marker(id), version.to_string())
-    }
-
     /// Returns whether the file is a replica that was started at `version` or later and that no guest has run
     /// on.
     pub(crate) fn is_copied_since(&self, id: Uuid, version: u64) -> bool {

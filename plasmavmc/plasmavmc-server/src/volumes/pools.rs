@@ -18,14 +18,22 @@
 mod directory;
 mod links;
 mod monitor;
+mod probes;
 
-use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
+use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 
 use self::directory::{PoolDirectory, Usage};
 pub(super) use self::links::{Links, PoolFile};
-use crate::{config::PoolConfig, images::files::run_blocking};
+use crate::{config::PoolConfig, images::files::run_blocking, spec::pool_name};
 
 /// The time limit for one operation in a pool that still answers probes.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(120);
@@ -43,6 +51,8 @@ pub(crate) enum PoolProblem {
     Foreign,
     #[error("is not writable: {0}")]
     NotWritable(String),
+    #[error("cannot be written: {0}")]
+    WriteFailed(String),
     #[error("does not respond")]
     Unresponsive,
     #[error("cannot be used: {0}")]
@@ -56,19 +66,23 @@ impl From<io::Error> for PoolProblem {
 }
 
 impl PoolProblem {
-    fn to_error(&self, pool: &str) -> io::Error {
-        io::Error::other(format!("storage pool {pool} {self}"))
+    pub(super) fn to_error(&self, pool: &str) -> io::Error {
+        io::Error::other(format!("storage pool {} {self}", pool_name(pool)))
     }
 }
 
-/// The latest probe result of each pool that has one.
+/// The latest probe result of each pool that has one. The default pool has the empty name.
 type States = BTreeMap<String, Result<Usage, PoolProblem>>;
 
-/// This node's named pools. Clones share state.
+/// This node's pools. Clones share state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pools {
     directories: Arc<BTreeMap<String, Arc<PoolDirectory>>>,
+    /// The directory of the default pool.
+    volume_dir: PathBuf,
     states: watch::Sender<States>,
+    /// The pools whose problem has lasted. It is updated before `states`.
+    failed: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl Pools {
@@ -80,17 +94,26 @@ impl Pools {
             directories.insert(name.clone(), Arc::new(directory));
         }
         links.discard_staged()?;
-        Ok(Self { directories: Arc::new(directories), ..Self::default() })
+        Ok(Self { directories: Arc::new(directories), volume_dir: links.dir.clone(), ..Self::default() })
     }
 
     pub(crate) fn is_configured(&self, pool: &str) -> bool {
         self.directories.contains_key(pool)
     }
 
-    /// Returns the names of the pools that passed their latest probe.
+    /// Returns the named pools that passed their latest probe.
     pub(crate) fn available(&self) -> Vec<String> {
         let states = self.states.borrow();
-        states.iter().filter(|(_, state)| state.is_ok()).map(|(name, _)| name.clone()).collect()
+        states
+            .iter()
+            .filter(|(name, state)| !name.is_empty() && state.is_ok())
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
+    /// Returns why a pool failed its latest probe.
+    pub(super) fn problem(&self, pool: &str) -> Option<PoolProblem> {
+        self.states.borrow().get(pool)?.as_ref().err().cloned()
     }
 
     /// Returns the free and total bytes of a pool's file system, as of the latest probe.

@@ -177,7 +177,8 @@ async fn promotion_and_recreation_remove_sync_id() {
     let state = ReplicaState { start_version: 7, sync_id: Some(Uuid::now_v7()), is_incomplete: true };
     volumes.set_replica_state(id, state).await.unwrap();
     assert_eq!(volumes.replica_state(id).unwrap(), Some(state));
-    volumes.mark_replica(id, 7).unwrap();
+    // Older releases write only the version.
+    fs::write(volumes.replica_marker(id), "7").unwrap();
     assert_eq!(volumes.replica_state(id).unwrap().unwrap().sync_id, None);
 
     volumes.clear_markers(id).unwrap();

@@ -52,6 +52,15 @@ impl Volumes {
         )
     }
 
+    /// Gives a volume's file another ID, unless that one has a file.
+    pub(crate) fn rename(&self, id: Uuid, new_id: Uuid) -> io::Result<()> {
+        create_private_dir(&self.trash_dir())?;
+        self.move_with_link(
+            (&self.path(id), &self.link_path(id)),
+            (&self.path(new_id), &self.link_path(new_id)),
+        )
+    }
+
     /// Restores a deleted volume from the trash, unless it already has a file.
     pub(crate) fn undelete(&self, id: Uuid) -> io::Result<()> {
         let newest = self.trash_entries()?.into_iter().rev().find(|file| file.id == id && file.is_deleted);

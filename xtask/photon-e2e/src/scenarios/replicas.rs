@@ -23,3 +23,19 @@ pub(super) async fn failed_replica_delays_writes_briefly_and_catches_up(run: Run
 pub(super) async fn replica_is_copied_in_full_only_without_a_trusted_bitmap(run: Run) -> Result<()> {
     script(run, "replicas/bitmaps.sh").await
 }
+
+pub(super) async fn guest_and_snapshots_survive_its_drive_and_its_node(run: Run) -> Result<()> {
+    script(run, "replicas/dead_drive.sh").await
+}
+
+pub(super) async fn guest_and_snapshots_survive_its_drive_on_qemu_10(run: Run) -> Result<()> {
+    guest_and_snapshots_survive_its_drive_and_its_node(run).await
+}
+
+pub(super) async fn guests_and_replicas_leave_full_unmounted_and_hung_drives(run: Run) -> Result<()> {
+    script(run, "replicas/bad_drives.sh").await
+}
+
+pub(super) async fn good_copies_are_kept_until_they_are_not_needed(run: Run) -> Result<()> {
+    script(run, "replicas/keeping.sh").await
+}

@@ -19,7 +19,7 @@ pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
     storage.begin_drain().await.with_context(|| {
         format!("{name} is not drained; to switch it off for a while: photon node maintenance {name}")
     })?;
-    maintenance::move_instances(target, false).await?;
+    maintenance::move_instances(target, Some(Departure::Removal)).await?;
     let not_empty =
         || format!("{name} is not empty; to return it to service: photon node drain {name} --cancel");
     storage.finish_drain().await.with_context(not_empty)?;

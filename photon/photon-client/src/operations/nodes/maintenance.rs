@@ -24,7 +24,9 @@ pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
         format!("{name} is back in service")
     } else {
         begin(target).await?;
-        move_instances(target, false).await.with_context(|| stays_in_maintenance(name))?;
+        move_instances(target, Some(Departure::PowerLoss))
+            .await
+            .with_context(|| stays_in_maintenance(name))?;
         let verified = impacts::verify(target, Departure::PowerLoss, prevents_shutdown).await;
         verified.with_context(|| format!("do not switch {name} off; {}", stays_in_maintenance(name)))?;
         format!("{name} can be switched off; afterwards: photon node maintenance {name} --cancel")
@@ -71,15 +73,15 @@ async fn roll_back(target: &TargetNode<'_>, storage: &NodeStorage, previous: Opt
 
 /// Uncordons a node and removes both records, if they exist.
 pub(super) async fn end(target: &TargetNode<'_>) -> Result<()> {
-    move_instances(target, true).await?;
+    move_instances(target, None).await?;
     if target.has_storage() {
         target.storage().await?.end_maintenance().await?;
     }
     absences::end(target).await
 }
 
-/// Cordons a node and moves its instances away, or uncordons it.
-pub(super) async fn move_instances(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
+/// Cordons a node and moves its instances away before its departure, or uncordons it.
+pub(super) async fn move_instances(target: &TargetNode<'_>, departure: Option<Departure>) -> Result<()> {
     let access = target.access;
     let client = PlasmaVmc::from_context(&access.context, access.timeout_s)?;
     let compute = Compute { client: &client, project: "", reporter: &access.reporter };
@@ -87,5 +89,9 @@ pub(super) async fn move_instances(target: &TargetNode<'_>, cancel: bool) -> Res
     if compute.nodes().await?.iter().all(|node| node.name != *name) {
         return Ok(());
     }
-    if cancel { compute.cordon(name, true).await } else { compute.drain(name).await }
+    match departure {
+        None => compute.cordon(name, true).await,
+        Some(Departure::PowerLoss) => compute.vacate(name).await,
+        Some(_) => compute.drain(name).await,
+    }
 }

@@ -138,6 +138,7 @@ fn edit_error_code(error: &EditError) -> Option<Code> {
         }
         EditError::Unsupported { .. }
         | EditError::Precondition(_)
+        | EditError::ReplicaFault(_)
         | EditError::NotUpgraded(_)
         | EditError::NotAttached { .. }
         | EditError::NotReady { .. } => Code::IncorrectState,

@@ -127,6 +127,7 @@ mod tests {
             reservations: std::sync::Arc::default(),
             instances: 0,
             is_cordoned: false,
+            is_drained: false,
             is_dead: false,
         };
         let zones = Zones::new(&[("host-1".to_owned(), host("")), ("host-2".to_owned(), host("a"))].into());

@@ -65,7 +65,7 @@ impl Service for WithMembers {
         let pool = PoolConfig { path: config.data_dir.join("unmounted"), ..PoolConfig::default() };
         let volumes =
             Volumes::new(&config.data_dir)?.with_pools(NODE_NAME, &[("fast".to_owned(), pool)].into())?;
-        volumes.pools().start_monitor(&context, api.editor.hosts().clone(), NODE_NAME.to_owned());
+        volumes.pools().start_monitor(&context, api.editor.hosts().clone(), NODE_NAME.to_owned(), TIMEOUT);
         STARTED.lock().unwrap().insert(config.data_dir.clone(), (store, ec2));
         Ok(server::serve(api, &config).tokens(Arc::new(MemberTokens::default())))
     }

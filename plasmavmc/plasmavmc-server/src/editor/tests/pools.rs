@@ -98,7 +98,11 @@ async fn adopted_orphan_keeps_its_pool() {
     let cloud = Cloud::new(&[]).await;
     register_with_pool(&cloud, "a", None).await;
     let id = Uuid::now_v7();
-    let orphans = OrphansRecord { volumes: [(id, 50 * GIB)].into(), pools: [(id, "fast".to_owned())].into() };
+    let orphans = OrphansRecord {
+        volumes: [(id, 50 * GIB)].into(),
+        pools: [(id, "fast".to_owned())].into(),
+        ..Default::default()
+    };
     cloud
         .store
         .compare_and_set(&keys::orphans("a"), Version::ABSENT, encode(&orphans).unwrap())

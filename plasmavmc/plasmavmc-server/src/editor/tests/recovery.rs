@@ -322,7 +322,7 @@ async fn launch_with_snapshot(cloud: &Cloud, editor: &Editor) -> RestoreSnapshot
 async fn take_snapshot(editor: &Editor, instance: Uuid) -> Uuid {
     let request = CreateSnapshotRequest::default();
     let (id, _) = edit(editor, "shop", &CreateSnapshot { instance, request: &request }).await.unwrap();
-    edit(editor, "shop", &FinishSnapshot { id, outcome: Ok(()) }).await.unwrap();
+    edit(editor, "shop", &FinishSnapshot { id, outcome: Ok(()), copies: Vec::new() }).await.unwrap();
     id
 }
 
@@ -335,7 +335,7 @@ async fn fail_over(cloud: &Cloud, editor: &Editor, id: Uuid) -> InstanceRecord {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failover_reports_only_a_restore_that_was_not_applied() {
-    let reason = "the snapshot was not restored, because it was lost with node host-1";
+    let reason = "the snapshot was not restored, because node host-1 was lost";
     for (applied_generation, expected) in [(1, Some((3, reason.to_owned()))), (2, None)] {
         let cloud = Cloud::new(&["host-1", "host-2"]).await;
         let editor = cloud.editor();

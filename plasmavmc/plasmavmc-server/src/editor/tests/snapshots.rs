@@ -24,12 +24,15 @@ async fn snapshot_is_restorable_once_ready() {
     let restore = RestoreSnapshot { id: instance, snapshot: id };
     assert!(edit_error(&editor, "shop", &restore).await.ends_with("is not available"));
     for outcome in [Ok(()), Err("too late".to_owned())] {
-        edit(&editor, "shop", &FinishSnapshot { id, outcome }).await.unwrap();
+        edit(&editor, "shop", &FinishSnapshot { id, outcome, copies: Vec::new() }).await.unwrap();
         assert_eq!(state(&editor, id).await, Some(SnapshotState::Ready));
     }
     for count in [1, 2] {
         let restored = edit(&editor, "shop", &restore).await.unwrap();
-        assert_eq!(restored.restore, Some(RestoreRecord { count, snapshot: id, generation: 1 + count }));
+        assert_eq!(
+            restored.restore,
+            Some(RestoreRecord { count, snapshot: id, generation: 1 + count, progress: Default::default() })
+        );
         assert_eq!((restored.generation, restored.change.as_str()), (1 + count, "restore"));
     }
     let request = CreateVolumeRequest { size_bytes: GIB, ..CreateVolumeRequest::default() };
@@ -46,7 +49,7 @@ async fn snapshot_is_restorable_once_ready() {
         edit(&editor, "shop", &PurgeSnapshot { id }).await.unwrap();
         assert_eq!(state(&editor, id).await, None);
     }
-    edit(&editor, "shop", &FinishSnapshot { id, outcome: Ok(()) }).await.unwrap();
+    edit(&editor, "shop", &FinishSnapshot { id, outcome: Ok(()), copies: Vec::new() }).await.unwrap();
     edit(&editor, "shop", &create).await.unwrap();
 }
 
@@ -59,7 +62,7 @@ async fn restoring_failed_snapshot_reports_its_error() {
     let request = CreateSnapshotRequest::default();
     let (id, _) = edit(&editor, "shop", &CreateSnapshot { instance, request: &request }).await.unwrap();
     let outcome = Err("the disk is full".to_owned());
-    edit(&editor, "shop", &FinishSnapshot { id, outcome }).await.unwrap();
+    edit(&editor, "shop", &FinishSnapshot { id, outcome, copies: Vec::new() }).await.unwrap();
     let error = edit_error(&editor, "shop", &RestoreSnapshot { id: instance, snapshot: id }).await;
     assert!(error.ends_with("is not available: the disk is full"), "{error}");
     let (other, _) = launch_ok(&editor, "shop", &from_image("debian")).await;

@@ -17,6 +17,11 @@ const NODES: [&str; 4] = ["n1", "n2", "n3", "n4"];
 const SEED_COUNT: u64 = 4;
 const PROJECT: &str = "shop";
 
+/// The relocation that a node allows once a cordon has outlasted `replica_wait_s`.
+fn after_the_wait(is_running: bool) -> Relocation {
+    if is_running { Relocation::Always } else { Relocation::Never }
+}
+
 struct World {
     cloud: Cloud,
     editor: Editor,
@@ -84,7 +89,7 @@ impl World {
     }
 
     async fn drain(&self, node: &str) {
-        self.cordon(node, false).await;
+        self.edit(&DrainNode { node: node.to_owned() }).await.unwrap();
         for (id, _) in self.instances().await.into_iter().filter(|(_, record)| record.machine == node) {
             let change = MoveInstance { id, node: None, timeout_s: 0, mode: MoveMode::Restart };
             let Ok(record) = self.edit(&change).await else { continue };
@@ -103,7 +108,8 @@ impl World {
                 let change = AssignStandby {
                     id: *id,
                     node: &record.machine,
-                    relocation: Relocation::for_guest(is_running),
+                    relocation: after_the_wait(is_running),
+                    is_source_verified: true,
                 };
                 if let Some(node) = self.edit(&change).await.unwrap().filter(|_| is_running) {
                     self.sync_replica(record, &node).await;
@@ -135,7 +141,7 @@ impl World {
             source: &hosts[&record.machine].reservations,
             hosts: &hosts,
         };
-        failover.protection(Relocation::for_guest(record.power == Power::Running))
+        failover.protection(after_the_wait(record.power == Power::Running))
     }
 
     /// Fails a node over, and returns where its instances went.
@@ -346,7 +352,12 @@ async fn replica_leaves_a_drained_node_and_its_old_file_outlasts_the_copy() {
     let third = if record.machine == "n2" { "n3" } else { "n2" };
     assert_eq!(world.protection(id).await, Protection::Pending(third.to_owned()));
 
-    let change = AssignStandby { id, node: &record.machine, relocation: Relocation::FromLiveNodes };
+    let change = AssignStandby {
+        id,
+        node: &record.machine,
+        relocation: Relocation::FromLiveNodes,
+        is_source_verified: true,
+    };
     world.edit(&change).await.unwrap();
     assert!(world.cloud.deletions().await.is_empty());
     world.sync_replica(&record, third).await;

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::{Job, state_changed};
 use crate::{
-    editor::{CompleteMove, FailedChange, PlaceReplica},
+    editor::{CompleteMove, EditError, FailedChange, RedirectReplicas},
     hypervisor::{Layout, MigrationProgress, MirrorState},
     metadata::records::{LiveMove, Power},
     platform::Platform,
@@ -32,19 +32,38 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// its limit long before this.
 const PASSES_MAX: u64 = 50;
 
+/// A move waits for its destination to recover.
+fn transient(error: EditError) -> Failure {
+    Failure::transient(Failure::from(error).reason)
+}
+
 impl Job<'_> {
-    pub(super) async fn send_snapshots(self, id: Uuid) -> Result<StepOutput, Failure> {
-        let destination = self.instance()?.record().destination.as_deref().ok_or_else(state_changed)?;
-        let change = PlaceReplica { id, node: &self.services.node, preferred_node: Some(destination) };
-        self.services.editor.edit(self.instance()?.project(), &self.services.author, &change).await?;
-        let progress = |done, total| {
-            self.services.reports.progress(self.id, "its snapshots are being copied", percent(done, total))
+    /// Points the replicas at the destination, once the disks whose replicas are in sync have been read.
+    pub(super) async fn redirect_replicas(self) -> Result<StepOutput, Failure> {
+        let instance = self.instance()?;
+        let services = self.services;
+        let record = instance.record();
+        let destination = record.destination.as_deref().ok_or_else(state_changed)?;
+        let mut replicated: Vec<Uuid> = record.disks.iter().map(|disk| disk.volume).collect();
+        replicated.retain(|id| self.observed.replication.is_in_sync(instance, *id));
+        let change = RedirectReplicas { id: self.id, node: &services.node, destination };
+        // Reading is pointless while the destination is down.
+        services.editor.dry_run(instance.project(), &services.author, &change).await.map_err(transient)?;
+        let check = loop {
+            if let Some(check) = services.source_checks.poll(&services.volumes, &replicated) {
+                break check;
+            }
+            let percent = services.source_checks.percent(|id| replicated.contains(id)).unwrap_or(0);
+            services.reports.progress(self.id, "its disks are being checked", percent);
+            sleep(POLL_INTERVAL).await;
         };
-        self.services
-            .copies
-            .send(&self.services.tunnels, (id, destination), false, &progress)
-            .await
-            .map_err(|status| Failure::transient(status.message()))?;
+        if let Err(reason) = check {
+            services.source_checks.forget(&replicated);
+            let reason = format!("it was not moved, and keeps its replica: {reason}");
+            return self.roll_back(FailedChange::Move, &reason).await;
+        }
+        services.editor.edit(instance.project(), &services.author, &change).await.map_err(transient)?;
+        self.wait_for_cache(|latest| latest.volumes != instance.volumes).await;
         Ok(StepOutput::Done)
     }
 

@@ -1,6 +1,6 @@
 //! Steps that manage the replicas of an instance's disks on another node.
 
-use std::time::Instant;
+use std::{collections::BTreeMap, time::Instant};
 
 use plasmavmc_proto::v1::{ConfirmReplicaRequest, OpenCopyRequest};
 use tonic::{Code, Status};
@@ -11,19 +11,44 @@ use crate::{
     editor::{AssignStandby, PlaceReplica, SetInSyncReplica, Stored},
     hypervisor::MirrorState,
     metadata::{keys::Kind, records::VolumeRecord},
-    reconciler::{backoff::Failure, observed::StepOutput, steps::Step},
+    reconciler::{backoff::Failure, observed::StepOutput},
     replicas::OpenReplica,
     standby::Relocation,
 };
 
+/// What the replica's node does with its file when a writer connects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Opening {
+    /// The file has all writes.
+    InSync,
+    /// The file is replaced, unless it can catch up.
+    Empty,
+    /// The file is kept for its snapshots, and then synchronized.
+    WithSnapshots,
+}
+
 impl Job<'_> {
+    /// Attaches the replica of a guest that has not run yet.
+    pub(super) async fn join_replica(self, id: Uuid) -> Result<StepOutput, Failure> {
+        let instance = self.instance()?;
+        let volume = instance.volumes.get(&id).ok_or_else(state_changed)?;
+        // The replica's node may have been down when a snapshot was deleted.
+        if let Some(node) = &volume.twin
+            && volume.replica_snapshots.keys().any(|snapshot| !instance.snapshots.contains_key(snapshot))
+            && let Err(Failure { reason, .. }) = self.review_replica(id, node).await
+        {
+            tracing::info!(volume = %id, why = reason, "could not remove deleted snapshots from a replica");
+        }
+        self.attach_replica(id).await
+    }
+
     /// Starts mirroring the guest's writes to a replica. The replica is still identical to the disk, so no
     /// data needs copying.
     pub(super) async fn attach_replica(self, id: Uuid) -> Result<StepOutput, Failure> {
-        let replica_node = self.instance()?.volumes.get(&id).and_then(|volume| volume.copies.first());
+        let replica_node = self.instance()?.volumes.get(&id).and_then(|volume| volume.twin.as_ref());
         let attach = async {
             let node = replica_node.ok_or_else(state_changed)?;
-            let replica = self.open_replica(id, node, false).await?;
+            let replica = self.open_replica(id, node, Opening::InSync).await?;
             self.guest()?.activate_mirror(id, Some(replica.target)).await?;
             if replica.sync_id.is_none() && !self.confirm_replica(id, node).await? {
                 return Err(state_changed());
@@ -82,7 +107,17 @@ impl Job<'_> {
             Some(node) => node,
             None => self.place_replica(id).await?,
         };
-        let OpenReplica { target, sync_id, catch_up } = self.open_replica(id, &replica_node, true).await?;
+        let review = self.review_replica(id, &replica_node).await?;
+        if self.needs_snapshots_first(id, &review)? {
+            return self.start_transfer(id, &replica_node, None).await;
+        }
+        let opening = if review.snapshots.is_empty() { Opening::Empty } else { Opening::WithSnapshots };
+        let opened = self.open_replica(id, &replica_node, opening).await;
+        if opened.is_err() && !self.services.editor.hosts().replicates_snapshots(&replica_node) {
+            // An older node cannot be asked whether it still has the file.
+            self.set_replica_snapshots(id, &replica_node, &BTreeMap::new()).await?;
+        }
+        let OpenReplica { target, sync_id, catch_up } = opened?;
         match sync_id.zip(catch_up) {
             Some((sync_id, connection)) => guest.start_catch_up(id, sync_id, target, connection).await?,
             None => guest.start_mirror_sync(id, target).await?,
@@ -120,20 +155,36 @@ impl Job<'_> {
     async fn place_replica(self, id: Uuid) -> Result<String, Failure> {
         let instance = self.instance()?;
         let node = self.services.node.as_str();
-        if instance.record().destination.is_none() {
-            let change = AssignStandby { id: self.id, node, relocation: Relocation::Always };
-            let edit = self.services.editor.edit(instance.project(), &self.services.author, &change);
-            if let (Some(standby_node), _) = Box::pin(edit).await? {
-                return Ok(standby_node);
-            }
+        if let Some(destination) = &instance.record().destination {
+            return Ok(destination.clone());
+        }
+        let change =
+            AssignStandby { id: self.id, node, relocation: self.relocation(id)?, is_source_verified: false };
+        let edit = self.services.editor.edit(instance.project(), &self.services.author, &change);
+        if let (Some(standby_node), _) = Box::pin(edit).await? {
+            return Ok(standby_node);
         }
         let other_disks = instance.record().disks.iter().map(|disk| disk.volume).filter(|other| *other != id);
         let mut replica_nodes = other_disks.filter_map(|other| instance.volumes.get(&other)?.twin.as_deref());
-        let preferred_node = instance.record().destination.as_deref().or_else(|| replica_nodes.next());
-        let change = PlaceReplica { id, node, preferred_node };
+        let change = PlaceReplica { id, node, preferred_node: replica_nodes.next() };
         let (volume, _) =
             self.services.editor.edit(instance.project(), &self.services.author, &change).await?;
         volume.twin.ok_or_else(state_changed)
+    }
+
+    /// Returns whether the instance's replicas may move for a disk that needs a full copy.
+    fn relocation(self, id: Uuid) -> Result<Relocation, Failure> {
+        let instance = self.instance()?;
+        let replication = &self.observed.replication;
+        if instance.record().disks.iter().any(|disk| replication.is_in_sync(instance, disk.volume)) {
+            // The standby checks move those, after reading the disks.
+            return Ok(Relocation::Never);
+        }
+        let replica_node = instance.volumes.get(&id).and_then(|volume| volume.twin.as_ref());
+        let host = replica_node.and_then(|node| self.services.editor.hosts().get(node));
+        let has_waited = replication.failing_for(Instant::now()) >= self.services.replica_wait;
+        let is_worth_waiting_for = host.is_some_and(|host| !host.is_dead) && !has_waited;
+        Ok(if is_worth_waiting_for { Relocation::FromLiveNodes } else { Relocation::Always })
     }
 
     /// Activates a fully synchronized replica and records it as in sync.
@@ -176,7 +227,7 @@ impl Job<'_> {
     }
 
     /// Abandons a call to another node when a replica fails, because the guest is paused until that is detached.
-    async fn unless_replica_fails<T>(
+    pub(super) async fn unless_replica_fails<T>(
         self,
         call: impl Future<Output = Result<T, Status>>,
     ) -> Result<Result<T, Status>, Failure> {
@@ -196,17 +247,31 @@ impl Job<'_> {
             if !instance.record().recovers && volume.twin.is_none() {
                 continue;
             }
-            let stored: Stored<VolumeRecord> =
-                self.services.editor.get(Kind::Volume, instance.project(), *id).await?;
-            if stored.record.copies.is_empty() == self.observed.replication.is_in_sync(instance, *id) {
+            if self.stored_volume(*id).await?.copies.is_empty()
+                == self.observed.replication.is_in_sync(instance, *id)
+            {
                 return Err(state_changed());
             }
         }
-        Ok(())
+        self.services.handovers.ensure_none(instance)
     }
 
-    /// Records which node, if any, has a replica with all acknowledged writes to the volume.
+    /// Reads a volume's record from the store, because the cache may lack this worker's last commit.
+    pub(super) async fn stored_volume(self, id: Uuid) -> Result<VolumeRecord, Failure> {
+        let stored: Stored<VolumeRecord> =
+            self.services.editor.get(Kind::Volume, self.instance()?.project(), id).await?;
+        Ok(stored.record)
+    }
+
+    /// Records which node, if any, has a replica with all acknowledged writes to the volume. A replica in sync is
+    /// given up only if the local drive works: a drive that hangs can look like a failure of the replica.
     pub(super) async fn set_in_sync_replica(self, id: Uuid, copy: Option<&str>) -> Result<(), Failure> {
+        let instance = self.instance()?;
+        if copy.is_none() && self.observed.replication.is_in_sync(instance, id) {
+            let pool = instance.volumes.get(&id).map_or("", |volume| volume.pool.as_str());
+            self.services.volumes.in_pool(pool).verify_drive().await?;
+            self.services.handovers.ensure_none(instance)?;
+        }
         let change = SetInSyncReplica { id, node: &self.services.node, replica: copy };
         self.services.editor.edit(self.instance()?.project(), &self.services.author, &change).await?;
         Ok(())
@@ -224,17 +289,21 @@ impl Job<'_> {
     }
 
     /// Opens a connection to a replica, which disconnects all earlier writers.
-    async fn open_replica(self, id: Uuid, replica_node: &str, is_new: bool) -> Result<OpenReplica, Failure> {
+    async fn open_replica(
+        self,
+        id: Uuid,
+        replica_node: &str,
+        opening: Opening,
+    ) -> Result<OpenReplica, Failure> {
         let record = self.instance()?.record();
-        let send_snapshots = Step::SendSnapshots(id, record.generation);
         let request = OpenCopyRequest {
             volume_id: id.to_string(),
             instance_id: self.id.to_string(),
             epoch: record.epoch,
             machine: self.services.node.clone(),
             key: Vec::new(),
-            is_new,
-            keeps_snapshots: self.observed.completed_steps.contains(&send_snapshots),
+            is_new: opening != Opening::InSync,
+            keeps_snapshots: opening == Opening::WithSnapshots,
         };
         let guest = self.guest()?;
         self.drop_untrusted_bitmaps(id).await?;

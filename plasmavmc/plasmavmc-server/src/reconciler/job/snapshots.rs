@@ -1,42 +1,73 @@
 //! Snapshot steps. Snapshots are stored inside the disk files. They are managed through QEMU while the guest
 //! runs, and directly in the files otherwise.
 
-use futures::future::{join_all, try_join_all};
+use futures::future::try_join_all;
+use plasmavmc_proto::v1::ReplicaSnapshotAction;
 use uuid::Uuid;
 
-use super::{Job, state_changed, without_output};
+use super::{Job, replica_snapshots::Replica, state_changed};
 use crate::{
-    editor::{FinishSnapshot, PurgeSnapshot},
-    images::files::run_blocking,
+    editor::{CopiedSnapshot, FinishSnapshot, PurgeSnapshot},
+    metadata::records::SnapshotCopy,
     reconciler::{
         backoff::Failure,
         backup_views::ViewRequest,
-        journal::{History, Journal},
         observed::{SnapshotProgress, StepOutput},
     },
-    volumes::{VolumeError, Volumes},
 };
 
 impl Job<'_> {
-    /// Takes a snapshot, or returns the failure reason. Cleans up and retries once, because an earlier
-    /// attempt may have left an unrecorded partial snapshot.
-    pub(super) async fn take_snapshot(self, id: Uuid) -> Result<(), String> {
+    /// Takes a snapshot, and returns the replicas that have it or the failure reason. Cleans up and retries once,
+    /// because an earlier attempt may have left an unrecorded partial snapshot.
+    pub(super) async fn take_snapshot(self, id: Uuid) -> Result<Vec<CopiedSnapshot>, String> {
         if self.observed.run.is_some()
             && let Some(request) = self.services.backup_views.take(id)
         {
-            let Err(failure) = Box::pin(self.open_backup_view(id, request)).await else { return Ok(()) };
+            let Err(failure) = Box::pin(self.open_backup_view(id, request)).await else {
+                return Ok(Vec::new());
+            };
             tracing::warn!(instance = %self.id, why = failure.reason, "a backup reads from a snapshot, because copy-before-write failed");
         }
-        if self.snapshot_all_disks(id).await.is_ok() {
-            return Ok(());
+        if let Ok(copies) = self.create_everywhere(id).await {
+            return Ok(copies);
         }
         // If the cleanup fails too, the retry reports the cause.
-        drop(self.delete_from_disks(id).await);
-        let result = self.snapshot_all_disks(id).await;
+        drop(self.delete_everywhere(id).await);
+        let result = self.create_everywhere(id).await;
         if result.is_err() {
-            drop(self.delete_from_disks(id).await);
+            drop(self.delete_everywhere(id).await);
         }
         result.map_err(|failure| failure.reason)
+    }
+
+    async fn create_everywhere(self, id: Uuid) -> Result<Vec<CopiedSnapshot>, Failure> {
+        let replicas =
+            self.change_snapshot(ReplicaSnapshotAction::Create, id, self.snapshot_all_disks(id)).await?;
+        // A write that has failed, or was in flight at a crash, may have reached only one of the files.
+        let is_identical = match self.observed.run {
+            Some(_) => !self.guest()?.has_had_local_failure(),
+            None => self.observed.history.is_clean,
+        };
+        let copy = if is_identical { SnapshotCopy::Identical } else { SnapshotCopy::CrashConsistent };
+        Ok(replicas.into_iter().map(|(volume, node)| CopiedSnapshot { volume, node, copy }).collect())
+    }
+
+    async fn delete_everywhere(self, id: Uuid) -> Result<Vec<Replica>, Failure> {
+        self.change_snapshot(ReplicaSnapshotAction::Delete, id, self.delete_from_disks(id)).await
+    }
+
+    /// Runs `local`, and makes the same change in the replicas unless the snapshot is temporary.
+    async fn change_snapshot(
+        self,
+        action: ReplicaSnapshotAction,
+        id: Uuid,
+        local: impl Future<Output = Result<(), Failure>> + Send,
+    ) -> Result<Vec<Replica>, Failure> {
+        let local = Box::pin(local);
+        if self.instance()?.snapshots.get(&id).is_some_and(|snapshot| snapshot.is_temporary) {
+            return local.await.map(|()| Vec::new());
+        }
+        Box::pin(self.change_both_copies(action, id, local)).await
     }
 
     async fn open_backup_view(self, id: Uuid, request: ViewRequest) -> Result<(), Failure> {
@@ -94,91 +125,26 @@ impl Job<'_> {
         let Some(SnapshotProgress::Taken(outcome)) = self.observed.snapshots.get(&id) else {
             return Err(state_changed());
         };
-        let change = FinishSnapshot { id, outcome: outcome.clone() };
+        let copies = self.observed.snapshot_copies.get(&id).cloned().unwrap_or_default();
+        let change = FinishSnapshot { id, outcome: outcome.clone(), copies };
         self.services.editor.edit(self.instance()?.project(), &self.services.author, &change).await?;
         Ok(StepOutput::Done)
     }
 
+    /// A replica that cannot be reached keeps the snapshot in its list, and deletes it when it is next attached.
     pub(super) async fn drop_snapshot(self, id: Uuid) -> Result<StepOutput, Failure> {
-        without_output(self.delete_from_disks(id).await)
+        for (volume, node) in self.delete_everywhere(id).await? {
+            let mut snapshots = self.stored_volume(volume).await?.replica_snapshots;
+            if snapshots.remove(&id).is_some() {
+                self.set_replica_snapshots(volume, &node, &snapshots).await?;
+            }
+        }
+        Ok(StepOutput::Done)
     }
 
     pub(super) async fn forget_snapshot(self, id: Uuid) -> Result<StepOutput, Failure> {
         let change = PurgeSnapshot { id };
         self.services.editor.edit(self.instance()?.project(), &self.services.author, &change).await?;
         Ok(StepOutput::Done)
-    }
-
-    /// Checks that every disk contains the snapshot, before the guest or any disk is changed.
-    pub(super) async fn check_restore(self, snapshot: Uuid) -> Result<StepOutput, Failure> {
-        for id in self.instance()?.record().disks.iter().map(|disk| disk.volume) {
-            if !self.services.volumes.has_snapshot(id, snapshot).await? {
-                return Ok(StepOutput::Snapshot(Err(format!(
-                    "volume {id} has no snapshot {snapshot}; nothing was changed"
-                ))));
-            }
-        }
-        Ok(StepOutput::Done)
-    }
-
-    /// Restores all disks to a snapshot. The guest must not be running.
-    pub(super) async fn restore(self, snapshot: Uuid) -> Result<StepOutput, Failure> {
-        let instance = self.instance()?;
-        let services = self.services;
-        let disks: Vec<Uuid> = instance.record().disks.iter().map(|disk| disk.volume).collect();
-        for id in &disks {
-            // Replicas are not restored, so they fall out of sync.
-            if self.observed.replication.is_in_sync(instance, *id) {
-                self.set_in_sync_replica(*id, None).await?;
-            }
-        }
-        let restores = instance.record().restore.map_or(0, |restore| restore.count);
-        let history = History { restores, is_clean: false, ..self.observed.history.clone() };
-        restore_disks(&services.volumes, (&disks, snapshot), &services.journal, (self.id, history)).await?;
-        Ok(StepOutput::Done)
-    }
-}
-
-/// Restores disks to a snapshot and records that in the journal. No guest may write to them until the journal
-/// is written: a new process would restore them again and lose those writes.
-async fn restore_disks(
-    volumes: &Volumes,
-    (disks, snapshot): (&[Uuid], Uuid),
-    journal: &Journal,
-    (instance, history): (Uuid, History),
-) -> Result<(), Failure> {
-    // Let every restore finish, even if another one fails.
-    let results = join_all(disks.iter().map(|disk| volumes.restore(*disk, snapshot))).await;
-    results.into_iter().collect::<Result<(), VolumeError>>()?;
-    let journal = journal.clone();
-    Ok(run_blocking(move || journal.write(instance, &history)).await?)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use tempfile::TempDir;
-
-    use super::*;
-
-    #[tokio::test]
-    #[ignore = "needs qemu-img"]
-    async fn restore_succeeds_only_if_journal_is_written() {
-        let dir = TempDir::new().unwrap();
-        let volumes = Volumes::new(dir.path()).unwrap();
-        let journal = Journal::open(dir.path()).unwrap();
-        let [instance, disk, snapshot] = [(); 3].map(|()| Uuid::now_v7());
-        volumes.ensure(disk, 1 << 20, None).await.unwrap();
-        volumes.snapshot(disk, snapshot).await.unwrap();
-        let disks = [disk];
-        let history = History { restores: 1, ..History::default() };
-        let restore = || restore_disks(&volumes, (&disks, snapshot), &journal, (instance, history.clone()));
-        // Make the journal write fail, as a full disk would.
-        fs::remove_dir(dir.path().join("instances")).unwrap();
-        restore().await.unwrap_err();
-        Journal::open(dir.path()).unwrap();
-        restore().await.unwrap();
-        assert_eq!(journal.read(instance), Some(history));
     }
 }

@@ -10,10 +10,13 @@ use super::{
     snapshots::snapshot_steps,
 };
 use crate::{
-    hypervisor::MirrorState,
     metadata::records::{InstanceRecord, Power},
     plan::Instance,
-    reconciler::{observed::ObservedState, run::Run},
+    reconciler::{
+        observed::ObservedState,
+        replication::{has_pending_snapshot, lacks_snapshots},
+        run::Run,
+    },
 };
 
 /// Interval between checks of the disk copy's progress.
@@ -53,19 +56,12 @@ pub(super) fn plan_running_move(
     if record.power == Power::Running && run.is_paused && !run.has_never_run && !run.has_io_error {
         return single(Step::Resume);
     }
-    let step = |id: Uuid| match replication.mirror_state(instance, id) {
-        MirrorState::Unmirrored if lacks_snapshots(instance, observed, id) => {
-            Some(Step::SendSnapshots(id, record.generation))
-        }
-        _ if lacks_snapshots(instance, observed, id) => Some(Step::PartCopy(id)),
-        MirrorState::Syncing(_) => None,
-        MirrorState::Active if replication.is_in_sync(instance, id) => None,
-        MirrorState::Synced | MirrorState::Active => Some(Step::CountCopy(id)),
-        MirrorState::Unmirrored | MirrorState::Failed => Some(Step::FillCopy(id)),
-    };
-    if let Some(step) = run.disks.iter().copied().find_map(step) {
+    if let Some(next) = plan_redirection(instance) {
+        return next;
+    }
+    if let Some(step) = run.disks.iter().find_map(|id| replication.copy_step(instance, *id)) {
         single(step)
-    } else if replication.is_syncing() {
+    } else if replication.is_syncing() || replication.is_sending_snapshots() {
         Next::Wait(PROGRESS_POLL_INTERVAL)
     } else if is_live {
         single(Step::Migrate)
@@ -84,11 +80,14 @@ pub(super) fn plan_stopped_move(instance: &Instance, observed: &ObservedState) -
     if let Some(steps) = batch(snapshot_steps(instance, observed)) {
         return steps;
     }
+    if let Some(next) = plan_redirection(instance) {
+        return next;
+    }
     let has_data = |id: &Uuid| instance.volumes.get(id).is_some_and(|volume| volume.machine.is_some());
     let ids = instance.record().disks.iter().map(|disk| disk.volume);
     if ids
         .filter(has_data)
-        .all(|id| observed.replication.is_in_sync(instance, id) && !lacks_snapshots(instance, observed, id))
+        .all(|id| observed.replication.is_in_sync(instance, id) && !lacks_snapshots(instance, id))
     {
         return single(Step::Arrive);
     }
@@ -109,9 +108,14 @@ pub(super) fn plan_activation(record: &InstanceRecord, observed: &ObservedState,
     }
 }
 
-/// Whether a disk has snapshots that the destination does not have.
-fn lacks_snapshots(instance: &Instance, observed: &ObservedState, disk: Uuid) -> bool {
-    let has_snapshots = instance.snapshots.values().any(|snapshot| snapshot.volumes.contains(&disk));
-    has_snapshots
-        && !observed.completed_steps.contains(&Step::SendSnapshots(disk, instance.record().generation))
+/// Plans what must precede the copy: the cached records show every snapshot, and the replicas are on the
+/// destination.
+fn plan_redirection(instance: &Instance) -> Option<Next> {
+    if has_pending_snapshot(instance) {
+        return Some(Next::Wait(RECHECK_INTERVAL));
+    }
+    let record = instance.record();
+    let mut volumes = record.disks.iter().filter_map(|disk| instance.volumes.get(&disk.volume));
+    let is_elsewhere = volumes.any(|volume| volume.machine.is_some() && volume.twin != record.destination);
+    is_elsewhere.then(|| single(Step::RedirectCopies))
 }

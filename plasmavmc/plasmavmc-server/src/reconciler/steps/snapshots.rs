@@ -15,7 +15,8 @@ pub(super) fn pending_restore(instance: &Instance, observed: &ObservedState) -> 
     restore.map(|restore| restore.snapshot)
 }
 
-/// Returns the pending snapshot steps. Skips completed ones, which the cached records may not reflect yet.
+/// Returns the next snapshot step, alone because it may pause and resume the guest. Skips completed ones, which
+/// the cached records may not reflect yet.
 pub(super) fn snapshot_steps(instance: &Instance, observed: &ObservedState) -> Vec<Step> {
     let restore_source = pending_restore(instance, observed);
     let step = |(id, state): (Uuid, SnapshotState)| match (state, observed.snapshots.get(&id)) {
@@ -27,5 +28,5 @@ pub(super) fn snapshot_steps(instance: &Instance, observed: &ObservedState) -> V
         (SnapshotState::Going, _) => Some(Step::DropSnapshot(id)),
         _ => None,
     };
-    instance.snapshots.iter().map(|(id, snapshot)| (*id, snapshot.state)).filter_map(step).collect()
+    instance.snapshots.iter().map(|(id, snapshot)| (*id, snapshot.state)).filter_map(step).take(1).collect()
 }

@@ -50,7 +50,7 @@ fn simulate_step(observed: &mut ObservedState, step: Step, instance: Option<&Ins
         Step::Kernel(_) => StepOutput::Kernel(Boot::Disk),
         Step::Seed => StepOutput::Seed(Vec::new()),
         Step::SettleLease => StepOutput::Lease(instance.is_some_and(|instance| instance.record().recovers)),
-        Step::TakeSnapshot(_) => StepOutput::Snapshot(Ok(())),
+        Step::TakeSnapshot(_) => StepOutput::Snapshot(Ok(Vec::new())),
         _ => StepOutput::Done,
     };
     if let (Step::Start, Some(instance)) = (step, instance) {

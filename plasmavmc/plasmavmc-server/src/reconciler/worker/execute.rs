@@ -40,11 +40,6 @@ impl Worker {
                     tracing::warn!(instance = %self.id, ?step, why = %failure.reason, "could not reconcile an instance");
                     failures.push(failure);
                     self.observed.replication.mark_stale();
-                    if let Step::FillCopy(id) = step {
-                        self.observed.completed_steps.retain(
-                            |completed| !matches!(completed, Step::SendSnapshots(disk, _) if *disk == id),
-                        );
-                    }
                     if let (Step::LimitIo, Some(run)) = (step, &mut self.observed.run) {
                         run.io_limits = None;
                     }
@@ -64,7 +59,7 @@ impl Worker {
     /// Executes steps concurrently. Returns `None` if they were cancelled by a shutdown or are no longer
     /// needed.
     async fn execute(&mut self, steps: &[Step]) -> Option<Vec<Result<StepOutput, Failure>>> {
-        let Self { id, services, desired, instance, observed, guest, .. } = self;
+        let Self { id, services, desired, instance, observed, guest, transfers, .. } = self;
         let services = &**services;
         let observed = &*observed;
         let latest = desired.clone();
@@ -75,6 +70,7 @@ impl Worker {
             instance: instance.as_ref(),
             observed,
             guest: guest.as_ref(),
+            transfers,
         };
         let mut outcomes = pin!(join_all(steps.iter().map(|step| job.execute(*step))));
         if !steps.iter().all(|step| step.is_preparation()) {
@@ -121,6 +117,10 @@ impl Worker {
         }
         if matches!(step, Step::PartCopy(_) | Step::CountCopy(_) | Step::GrowDisk(_)) {
             // A failed write may have paused the guest since it was last polled.
+            self.observed.replication.mark_stale();
+        }
+        if matches!(step, Step::TakeSnapshot(_) | Step::DropSnapshot(_)) {
+            // These steps detach replicas, and leave the guest paused if one cannot be attached again.
             self.observed.replication.mark_stale();
         }
         if step == Step::SwitchOff
@@ -232,6 +232,14 @@ impl Worker {
         if let Ok(activity) = guest.activity().await {
             run.is_paused = activity != Activity::Running;
         }
+    }
+
+    pub(super) fn poll_transfers(&mut self) {
+        let replication = &mut self.observed.replication;
+        let instance = self.instance.as_deref().filter(|_| self.observed.run.is_some());
+        let is_in_sync = |disk| instance.is_some_and(|instance| replication.is_in_sync(instance, disk));
+        replication.transfers = self.transfers.poll(instance, is_in_sync);
+        replication.may_replace_replicas = self.services.editor.hosts().all_replicate_snapshots();
     }
 
     /// Runs the next background replication step, and returns whether there was one. A failure does not block

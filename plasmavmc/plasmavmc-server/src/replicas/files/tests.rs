@@ -5,15 +5,19 @@ use std::time::Duration;
 use metadata_store::{EmbeddedStore, encode};
 use photon_records::{BackupHolds, unix_ms};
 use plasmavmc_placement::Resources;
-use plasmavmc_proto::v1::CreateVolumeRequest;
+use plasmavmc_proto::v1::{CreateSnapshotRequest, CreateVolumeRequest};
 use tempfile::TempDir;
 
 use super::*;
 use crate::{
     editor::{AdoptVolume, Author, CreateVolume, DeleteVolume},
     hosts::Hosts,
-    metadata::{NAMESPACE, ServiceStore, records::HostRecord},
+    metadata::{
+        NAMESPACE, ServiceStore,
+        records::{HostRecord, SnapshotRecord, SnapshotState},
+    },
     replicas::ReleaseTimes,
+    volumes::ReplicaState,
 };
 
 const PROJECT: &str = "shop";
@@ -117,7 +121,10 @@ async fn cancelled_move_deletes_only_its_own_copy() {
     let sole_copy = fixture.create_volume().await;
     let partial = fixture.create_volume().await;
     for (id, start_version) in [(sole_copy, 6), (partial, 7)] {
-        volumes.mark_replica(id, start_version).unwrap();
+        volumes
+            .set_replica_state(id, ReplicaState { start_version, ..ReplicaState::default() })
+            .await
+            .unwrap();
         let record: VolumeRecord = editor.get(Kind::Volume, PROJECT, id).await.unwrap().record;
         let value = encode(&VolumeRecord { machine: Some("host-2".to_owned()), ..record }).unwrap();
         let deletion = encode(&DeletionRecord { copied_since: Some(7) }).unwrap();
@@ -158,4 +165,54 @@ async fn deleted_volume_is_kept_for_backup_until_space_is_low() {
         assert_eq!(volumes.trash().unwrap().is_empty(), is_lost);
         assert_eq!(holds.list().await.unwrap().0[0].is_incomplete, is_lost);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs qemu-img"]
+async fn returned_file_is_set_aside_only_for_a_lost_snapshot() {
+    let fixture = Fixture::new().await;
+    let Files { editor, volumes, .. } = &fixture.files;
+    let mut lost = Uuid::nil();
+    for state in [SnapshotState::Ready, SnapshotState::Failed] {
+        let id = fixture.create_volume().await;
+        lost = Uuid::now_v7();
+        volumes.snapshot(id, lost).await.unwrap();
+        let volume: VolumeRecord = editor.get(Kind::Volume, PROJECT, id).await.unwrap().record;
+        let volume =
+            VolumeRecord { machine: Some("host-2".to_owned()), twin: Some("host-1".to_owned()), ..volume };
+        let snapshot = crate::spec::new_snapshot(&CreateSnapshotRequest::default()).unwrap();
+        let snapshot = SnapshotRecord { volumes: [id].into(), state, ..snapshot };
+        let owner = editor.store().fetch(&keys::project_index(id)).await.unwrap();
+        fixture
+            .write(vec![
+                Write::Put { key: keys::object(Kind::Volume, PROJECT, id), value: encode(&volume).unwrap() },
+                Write::Put {
+                    key: keys::object(Kind::Snapshot, PROJECT, lost),
+                    value: encode(&snapshot).unwrap(),
+                },
+                Write::Put { key: keys::project_index(lost), value: owner.value },
+            ])
+            .await;
+
+        fixture.orphans().await;
+
+        assert_eq!(volumes.exists(id).unwrap(), state == SnapshotState::Ready);
+    }
+    let orphans = Vec::from_iter(fixture.orphans().await);
+    assert_eq!(orphans.len(), 1);
+    assert_eq!(fixture.files.lost_snapshots_in(orphans[0]).await.unwrap(), [lost].into());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs qemu-img"]
+async fn replaced_replica_is_an_orphan_until_its_successor_is_complete() {
+    let fixture = Fixture::new().await;
+    let id = fixture.create_volume().await;
+    fixture.files.volumes.set_replica_state(id, ReplicaState::default()).await.unwrap();
+
+    fixture.files.keep_as_previous(id).await.unwrap();
+    assert_eq!(fixture.orphans().await.len(), 1);
+    fixture.files.delete_previous(id).await.unwrap();
+
+    assert_eq!(fixture.files.volumes.list().await.unwrap(), BTreeSet::new());
 }

@@ -4,7 +4,7 @@
 //! therefore cannot share it.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, DirBuilder, File},
     io::{self, ErrorKind},
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _, symlink},
@@ -12,21 +12,47 @@ use std::{
 };
 
 use rustix::fs::{Access, AtFlags, CWD, StatxFlags, access, statvfs, statx};
+use uuid::Uuid;
 
 use super::{Links, PoolFile, PoolProblem};
 use crate::{
     config::PoolConfig,
     images::tools::grant_tool_access,
-    volumes::files::{has_entry, read_link_if_any, remove_if_exists},
+    volumes::{
+        drives::write_probe,
+        files::{has_entry, read_link_if_any, remove_if_exists},
+    },
 };
 
+/// A pool with less free space gets no new volumes.
+pub(super) const FREE_BYTES_MIN: u64 = 64 << 20;
+/// The limit on the lost volumes that a node reports for a pool.
+const LOST_VOLUMES_MAX: usize = 2_000;
+
 /// The space in an available pool.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Usage {
     pub(super) free_bytes: u64,
     pub(super) size_bytes: u64,
     /// The space that each of this node's files uses, by name.
     pub(super) file_bytes: BTreeMap<String, u64>,
+    /// The volumes whose symlinks lead to no file.
+    pub(super) lost_volumes: BTreeSet<Uuid>,
+}
+
+impl Usage {
+    pub(super) fn of_file_system(path: &Path) -> io::Result<Self> {
+        let stats = statvfs(path)?;
+        Ok(Self {
+            free_bytes: stats.f_bavail.saturating_mul(stats.f_frsize),
+            size_bytes: stats.f_blocks.saturating_mul(stats.f_frsize),
+            ..Self::default()
+        })
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.free_bytes < FREE_BYTES_MIN
+    }
 }
 
 #[derive(Debug)]
@@ -58,6 +84,7 @@ impl PoolDirectory {
             return Err(PoolProblem::Foreign);
         }
         access(&self.path, Access::WRITE_OK).map_err(not_writable)?;
+        write_probe(&self.path)?;
         Ok(self.usage()?)
     }
 
@@ -136,6 +163,7 @@ impl PoolDirectory {
     }
 
     fn usage(&self) -> io::Result<Usage> {
+        let linked_before = self.links.volumes(&self.pool)?;
         let mut file_bytes = BTreeMap::new();
         for file in self.files()? {
             // A full `stat` would make NFS write back the file's dirty pages first.
@@ -143,12 +171,15 @@ impl PoolDirectory {
             // The file may have just been deleted.
             file_bytes.insert(file.name, result.map_or(0, |stats| stats.stx_blocks * 512));
         }
-        let stats = statvfs(&self.path)?;
-        Ok(Usage {
-            free_bytes: stats.f_bavail.saturating_mul(stats.f_frsize),
-            size_bytes: stats.f_blocks.saturating_mul(stats.f_frsize),
-            file_bytes,
-        })
+        let mut lost = linked_before;
+        lost.retain(|_, name| !file_bytes.contains_key(name));
+        if !lost.is_empty() {
+            // A volume may have been deleted or replaced since the first listing.
+            let linked = self.links.volumes(&self.pool)?;
+            lost.retain(|id, name| linked.get(id) == Some(name));
+        }
+        let lost_volumes = lost.into_keys().take(LOST_VOLUMES_MAX).collect();
+        Ok(Usage { file_bytes, lost_volumes, ..Usage::of_file_system(&self.path)? })
     }
 }
 

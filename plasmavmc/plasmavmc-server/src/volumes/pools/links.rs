@@ -1,6 +1,7 @@
 //! The symlinks that stand for pooled files in the volume directory. This module never accesses a pool.
 
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io::{self, ErrorKind},
     os::unix::fs::symlink,
@@ -140,6 +141,14 @@ impl Links {
         }
         files.retain(|file| file.pool == pool);
         Ok(files)
+    }
+
+    /// Returns the name of each volume's file in a pool.
+    pub(super) fn volumes(&self, pool: &str) -> io::Result<BTreeMap<Uuid, String>> {
+        let in_pool = self.list(".")?.into_iter().filter(|(_, file)| file.pool == pool);
+        let with_id =
+            |(link, file): (PathBuf, PoolFile)| Some((link.file_stem()?.to_str()?.parse().ok()?, file.name));
+        Ok(in_pool.filter_map(with_id).collect())
     }
 
     /// Makes a file that was found in a pool the volume, unless the volume exists.

@@ -1,33 +1,37 @@
-//! Probes the pools, and reports their state to the scheduler, `photon doctor` and Prometheus.
+//! Starts the probes of the pools, and reports their state to the scheduler, `photon doctor` and Prometheus.
 
-use std::{collections::BTreeMap, fmt, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-use futures::future::{join, join_all};
+use futures::future::{join, join_all, join3};
 use photon_runtime::{Condition, Context, next_tick};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric as _},
     metrics::{MetricType, gauge::ConstGauge},
 };
-use tokio::time::timeout;
 
-use super::{PoolDirectory, PoolProblem, Pools, Usage};
+use super::{
+    PoolDirectory, PoolProblem, Pools, Usage,
+    directory::FREE_BYTES_MIN,
+    probes::{Timing, probe_volume_dir},
+};
 use crate::{
     hosts::{Hosts, POOL_FULL},
     images::files::run_blocking,
-    metadata::records::PoolRecord,
+    metadata::records::{HostRecord, PoolRecord},
+    spec::pool_name,
 };
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A pool with less free space gets no new volumes.
-const FREE_BYTES_MIN: u64 = 64 << 20;
+/// Longer, because this drive also holds the databases.
+const DEFAULT_POOL_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 /// Operators are warned when less than `1 / LOW_SPACE_SHARE` of the file system is free.
 const LOW_SPACE_SHARE: u64 = 10;
 
 impl Pools {
-    /// Starts probing the pools and deleting their garbage. Neither uses more than one thread per pool.
-    pub(crate) fn start_monitor(&self, context: &Context, hosts: Hosts, node: String) {
+    /// Starts probing the pools and deleting their garbage. Neither uses more than one thread per pool. A pool
+    /// has failed once it has hung for `hang_limit`.
+    pub(crate) fn start_monitor(&self, context: &Context, hosts: Hosts, node: String, hang_limit: Duration) {
         context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(self.clone())));
         let pools = self.clone();
         let notice = context.health.notice("pools");
@@ -35,61 +39,60 @@ impl Pools {
         context.tasks.spawn("storage pools", async move {
             let mut tasks = Vec::new();
             for directory in pools.directories.values() {
-                tasks.push(join(pools.run_probes(directory), pools.run_collector(directory)));
+                let timing = Timing { interval: PROBE_INTERVAL, hang_limit };
+                let shared = Arc::clone(directory);
+                let probes = pools.run_probes(&directory.pool, timing, move || shared.probe());
+                tasks.push(join(probes, pools.run_collector(directory)));
             }
-            shutdown
-                .run_until_cancelled(join(join_all(tasks), pools.run_warnings(notice, &hosts, &node)))
-                .await;
+            let timing = Timing { interval: DEFAULT_POOL_PROBE_INTERVAL, hang_limit };
+            let volume_dir = pools.volume_dir.clone();
+            let default_pool = pools.run_probes("", timing, move || probe_volume_dir(&volume_dir));
+            let warnings = pools.run_warnings(notice, &hosts, &node);
+            shutdown.run_until_cancelled(join3(join_all(tasks), default_pool, warnings)).await;
         });
     }
 
-    /// Returns the pools as the scheduler sees them.
-    pub(crate) fn records(&self) -> BTreeMap<String, PoolRecord> {
-        let states = self.states.borrow();
-        let mut records = BTreeMap::new();
+    /// Returns `host` with the current state of its pools.
+    pub(crate) fn describe(&self, host: &HostRecord) -> HostRecord {
+        let mut pools = BTreeMap::new();
         for (name, directory) in self.directories.iter() {
-            let mut record = PoolRecord {
-                path: directory.config.path.display().to_string(),
-                capacity_gib: directory.config.disk_gib.unwrap_or(0),
-                ..PoolRecord::default()
-            };
-            match states.get(name) {
+            let mut record = self.health(name);
+            record.path = directory.config.path.display().to_string();
+            record.capacity_gib = directory.config.disk_gib.unwrap_or(0);
+            match self.states.borrow().get(name) {
                 Some(Ok(usage)) => {
                     let used_bytes = usage.file_bytes.values().sum();
                     let detected_gib = usage.free_bytes.saturating_add(used_bytes) >> 30;
                     record.capacity_gib = directory.config.disk_gib.unwrap_or(detected_gib);
                     record.free_gib = usage.free_bytes >> 30;
-                    record.problem = (usage.free_bytes < FREE_BYTES_MIN).then(|| POOL_FULL.to_owned());
                 }
-                Some(Err(problem)) => record.problem = Some(problem.to_string()),
+                Some(Err(_)) => {}
                 None => record.problem = Some("has not been checked yet".to_owned()),
             }
-            records.insert(name.clone(), record);
+            pools.insert(name.clone(), record);
         }
-        records
+        HostRecord { pools, default_pool: Some(self.health("")), ..host.clone() }
     }
 
-    /// Waits until [`Self::records`] differs from `published`.
-    pub(crate) async fn until_changed(&self, published: &BTreeMap<String, PoolRecord>) {
+    fn health(&self, pool: &str) -> PoolRecord {
+        let mut record = PoolRecord::default();
+        match self.states.borrow().get(pool) {
+            Some(Ok(usage)) => {
+                record.problem = usage.is_full().then(|| POOL_FULL.to_owned());
+                record.lost_volumes.clone_from(&usage.lost_volumes);
+            }
+            Some(Err(problem)) => record.problem = Some(problem.to_string()),
+            None => {}
+        }
+        record.has_failed = record.problem.is_some() && self.failed.lock().contains(pool);
+        record
+    }
+
+    /// Waits until [`Self::describe`] differs from `published`.
+    pub(crate) async fn until_changed(&self, published: &HostRecord) {
         let mut states = self.states.subscribe();
-        while self.records() == *published {
+        while self.describe(published) == *published {
             states.changed().await.ok();
-        }
-    }
-
-    async fn run_probes(&self, directory: &Arc<PoolDirectory>) {
-        loop {
-            let shared = Arc::clone(directory);
-            let mut probe = pin!(run_blocking(move || Ok(shared.probe())));
-            let result = match timeout(PROBE_TIMEOUT, &mut probe).await {
-                Ok(result) => result,
-                Err(_elapsed) => {
-                    self.set_state(&directory.pool, Err(PoolProblem::Unresponsive));
-                    probe.await
-                }
-            };
-            self.set_state(&directory.pool, result.unwrap_or_else(|error| Err(error.into())));
-            next_tick(PROBE_INTERVAL).await;
         }
     }
 
@@ -98,8 +101,11 @@ impl Pools {
             let previous = states.get(pool).map(|state| state.as_ref().err());
             match state.as_ref().err() {
                 problem if Some(problem) == previous => {}
-                Some(problem) => tracing::warn!(pool, %problem, "a storage pool is unavailable"),
-                None => tracing::info!(pool, "a storage pool is available"),
+                Some(problem) => {
+                    tracing::warn!(pool = pool_name(pool), %problem, "a storage pool is unavailable")
+                }
+                None if pool.is_empty() && previous.is_none() => {}
+                None => tracing::info!(pool = pool_name(pool), "a storage pool is available"),
             }
             states.insert(pool.to_owned(), state);
         });
@@ -122,6 +128,10 @@ impl Pools {
         loop {
             let warnings = self.directories.values().filter_map(|directory| self.warning(directory));
             let (mut problems, mut fixes): (Vec<_>, Vec<_>) = warnings.unzip();
+            if let Some(problem) = self.problem("") {
+                problems.push(problem.to_error("").to_string());
+                fixes.push(format!("check the drive of {}", self.volume_dir.display()));
+            }
             for pool in hosts.reserved_by_pool(node).keys().filter(|pool| !self.is_configured(pool)) {
                 problems.push(format!("storage pool {pool} has volumes, but is not configured"));
                 fixes.push(format!("add [node.pools.{pool}] again, or delete its volumes"));
@@ -158,7 +168,9 @@ impl Pools {
                 format!("choose another path; if this node was reinstalled: rm {node_dir}/owner")
             }
             PoolProblem::NotWritable(_) => {
-                format!("let root write to {path} (NFS: no_root_squash; systemd: photon up --install)")
+                format!(
+                    "check its drive, and let root write to {path} (NFS: no_root_squash; systemd: photon up --install)"
+                )
             }
             _ => format!("check the drive or server of {path}"),
         };

@@ -3,7 +3,8 @@
 # hurt most, and clears `is_healthy` if `doctor` has reason for an error. `end_NAME` undoes it.
 # shellcheck disable=SC2154,SC2034 # The variables are shared with nodes.sh and run.sh.
 
-CONDITIONS=(normal drain maintenance cordon no_standby full_object_disks full_system_disk outage lost_quorum)
+CONDITIONS=(normal drain maintenance cordon no_standby full_object_disks full_system_disk outage lost_quorum
+    dead_last_pools)
 
 standby_node() { photon -o json vm volume show data | jq -er '.copies[0]'; }
 # choose_from COMMAND...
@@ -88,6 +89,18 @@ begin_full_system_disk() {
     eventually has_problem disk
 }
 end_full_system_disk() { mount -o "remount,size=$SYSTEM_DISK_SIZE" "$subject"; }
+
+begin_dead_last_pools() {
+    local node
+    victim=$(of db .machine)
+    record "kill the pools of all nodes but $victim, which runs db"
+    for node in $(except "$victim" "${nodes[@]}"); do kill_drive "$node"; done
+    eventually has_problem failover
+}
+end_dead_last_pools() {
+    local node
+    for node in $(except "$victim" "${nodes[@]}"); do revive_drive "$node"; done
+}
 
 cut_off_subject() {
     is_healthy=

@@ -2,7 +2,8 @@
 # Operator actions and faults that end before a pause. Each leaves a healthy cloud of four to six nodes.
 # shellcheck disable=SC2154,SC2034 # The variables are shared with nodes.sh and run.sh.
 
-EVENTS=(join removal lost_node reboot crash blackout replaced_disk damaged_objects damaged_database partition restore)
+EVENTS=(join removal lost_node reboot crash blackout replaced_disk damaged_objects damaged_database partition restore
+    dead_pool full_pool unmounted_pool)
 
 event_join() {
     if ((${#nodes[@]} == 6)); then event_removal; fi
@@ -132,6 +133,46 @@ event_partition() {
     eventually of db ".machine != \"$node\""
     upload recent 4 100000
     plug "$node"
+}
+
+# leave_pool NODE: waits until db has left the node's pool, which doctor must explain.
+leave_pool() {
+    eventually of db ".machine != \"$1\""
+    eventually prints "instance db switched to its replica, because storage pool fast on $1" doctor
+    eventually is_redundant
+}
+
+event_dead_pool() {
+    local node
+    node=$(of db .machine)
+    take_snapshot
+    record "kill the pool of $node, which runs db"
+    kill_drive "$node"
+    leave_pool "$node"
+    revive_drive "$node"
+}
+
+# After a snapshot, the guest's next write needs space.
+event_full_pool() {
+    local node
+    node=$(of db .machine)
+    photon vm pause db
+    take_snapshot
+    record "fill the pool of $node, which runs db"
+    fill_drive "$node"
+    photon vm resume db --no-wait
+    leave_pool "$node"
+    free_drive "$node"
+}
+
+event_unmounted_pool() {
+    local node
+    node=$(of db .machine)
+    take_snapshot
+    record "unmount the pool of $node, which runs db"
+    unmount_drive "$node"
+    leave_pool "$node"
+    mount_drive "$node"
 }
 
 # The restore takes away resources that the checks have seen. The oracle rejects any prediction about them.

@@ -3,6 +3,7 @@
 # shellcheck source=/dev/null disable=SC2154 # `pids` is common.sh's.
 . "$(dirname "$0")/../scripts/lan.sh"
 . "$(dirname "$0")/../placement/disks.sh"
+. "$(dirname "$0")/../replicas/drives.sh"
 
 export PLASMAVMC__NODE__ACCELERATOR=tcg
 export PLASMAVMC__NODE__FENCING_TIME_S=20
@@ -42,6 +43,7 @@ boot() {
     namespace "$1"
     cable "$1" $((100 + ${1#n}))
     at "$1" ip link set eth0 address "$(printf 02:00:00:00:01:%02x "${1#n}")"
+    use_drive "$1"
     LIGHTNINGSTOR__DISKS__FOLDERS="[\"$PWD/$1.disk\"]" spawn_at "$@"
     unset "absent[$1]"
 }
@@ -91,6 +93,7 @@ add_node() {
     mkdir "$node" "$node.logs"
     mount -t tmpfs -o "size=$SYSTEM_DISK_SIZE,mode=755" none "$node"
     new_disk "$node"
+    new_drive "$node"
     boot "$node" --name "$node" --address "$(address_of "$node")" "$@"
     await_start "$node"
     nodes+=("$node")

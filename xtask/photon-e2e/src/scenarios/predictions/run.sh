@@ -5,6 +5,7 @@
 scripts=$(dirname "$0")
 . "$scripts/nodes.sh"
 . "$scripts/stock.sh"
+. "$scripts/snapshots.sh"
 . "$scripts/events.sh"
 . "$scripts/conditions.sh"
 
@@ -17,7 +18,7 @@ choose() {
     shift $((RANDOM % $#))
     choice=$1
 }
-# choose_step WORD...: the first pauses of eleven consecutive seeds cover all events and conditions.
+# choose_step WORD...: the first pauses of fourteen consecutive seeds cover all events and conditions.
 choose_step() {
     if ((pause == 1)); then set -- "${@:seed % $# + 1:1}"; fi
     choose "$@"
@@ -70,6 +71,7 @@ run_pause() {
     choose_step "${EVENTS[@]}"
     "event_${EVENT:-$choice}"
     await_health
+    take_snapshot
     choose_step "${CONDITIONS[@]}"
     condition=${CONDITION:-$choice}
     "begin_$condition"
@@ -78,6 +80,7 @@ run_pause() {
     if [[ $is_healthy ]]; then options+=(--healthy); fi
     if all_are_present; then options+=(--all-answer); fi
     oracle predict "pause-$pause.json" "$victim" "${options[@]}"
+    note_protected_snapshots
     record "pause $pause: $victim loses power"
     power_off "$victim"
     oracle compare "pause-$pause.json" | tee -a notes
@@ -88,3 +91,4 @@ run_pause() {
 
 create_cloud
 for ((pause = 1; pause <= ${PAUSES:-2}; pause++)); do run_pause; done
+restore_protected_snapshots

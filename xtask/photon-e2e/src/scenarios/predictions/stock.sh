@@ -62,7 +62,7 @@ stock_instances() {
     done
     photon vm volume create data --image noise --size 1M
     choose "${nodes[@]}"
-    launch db --node "$choice" --recovers --volume data
+    launch db --node "$choice" --recovers --volume data --pool fast
     choose "${nodes[@]}"
     photon vm volume import guest.raw spare --node "$choice"
 }

@@ -50,20 +50,15 @@ survives 'node cut off' cut_off_mid_write
 set_link n3 up
 has_caught_up 'the partition'
 
-# Prints how many sectors in a row hold their own number.
-stored() {
-    qemu-img dd -U -f qcow2 -O raw bs=1M count=8 "if=$(file_at n3)" of=head.raw
-    od -An -v -tu2 -w512 -j512 head.raw | awk '$1 == NR && count == NR - 1 { count++ } END { print count + 0 }'
-}
 signal_node n2 STOP
 end_all n2
 before=$(acknowledged)
-(($(stored) >= before))
+(($(stored "$(file_at n3)") >= before))
 eventually of writer '.machine == "n3" and .state == "RUNNING"'
 primary=n3
 keeps_writing
 # The guest would have filled any gap first.
 total=$((before + $(acknowledged)))
-(($(stored) >= total))
+(($(stored "$(file_at n3)") >= total))
 eventually has_copies n1
 echo "all $before flushed blocks survived the failover" >> notes

@@ -26,6 +26,7 @@ sys.stdout.buffer.write(head + os.urandom(int(sys.argv[1]) - len(head)))
 END
 }
 
+# launch_writer [OPTIONS]
 launch_writer() {
     make_image
     photon image import writer.raw --name writer
@@ -34,7 +35,7 @@ launch_writer() {
     at "$primary" nft 'add table ip meters; add counter ip meters sent
         add chain ip meters out { type filter hook output priority 0; }
         add rule ip meters out oif != lo tcp sport >= 32768 tcp dport >= 32768 counter name sent'
-    photon vm launch writer writer --memory 64M --no-network --recovers --machine "$primary"
+    photon vm launch writer writer --memory 64M --no-network --recovers --machine "$primary" "$@"
     id=$(of writer .id)
     volume=$(photon -o json vm volume list | jq -er '.[0].id')
     was_copied_in_full 'the launch'
@@ -46,6 +47,15 @@ acknowledged() { wc -l < "$(console)"; }
 has_acknowledged() { (($(acknowledged) >= $1)); }
 keeps_writing() { eventually has_acknowledged $(($(acknowledged) + 12)); }
 has_copies() { photon -o json vm volume show "$volume" | jq -e ".copies | join(\",\") == \"$1\""; }
+
+# stored FILE [QEMU_IMG_OPTIONS]: prints how many sectors in a row hold their own number.
+stored() {
+    qemu-img convert -U -f qcow2 -O raw "${@:2}" "$1" content.raw
+    count_sectors content.raw
+}
+count_sectors() {
+    od -An -v -tu2 -w512 -j512 -N8M "$1" | awk '$1 == NR && count == NR - 1 { count++ } END { print count + 0 }'
+}
 
 # Waits for the replica, and compares it with the disk.
 # Sets `sent` to the traffic since the previous call, in 0.01 % of the disk.

@@ -15,7 +15,7 @@ restart() { kill_and_wait "$(service "$1")"; }
 add_pool() { printf '[node.pools.%s]\npath = "%s"\ndisk_gib = 6\n' "$2" "$PWD/$2" >> "$1/config/plasmavmc.toml"; }
 # pool_is NODE POOL PROBLEM
 pool_is() { photon -o json vm node pools | jq -e "any(.node == \"$1\" and .name == \"$2\" and .problem == \"$3\")"; }
-has_files() { (($(find "$2" -type f | wc -l) == $1)); }
+has_files() { (($(find "$2" -type f ! -name .probe | wc -l) == $1)); }
 doctor() { photon doctor 2>&1 || true; }
 has_data() { eventually prints precious inside "$1" 'head -c 8 /dev/vdb'; }
 small=(--memory 128M --no-network)

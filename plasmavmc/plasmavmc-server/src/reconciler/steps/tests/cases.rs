@@ -140,7 +140,8 @@ fn crashed_guest_restarts_with_backoff_up_to_limit() {
 fn restore_runs_once_with_guest_powered_off() {
     let mut now = Instant::now();
     let mut record = examples::instance(&[DISK], &[]);
-    record.restore = Some(RestoreRecord { count: 1, snapshot: SNAPSHOT, generation: 1 });
+    record.restore =
+        Some(RestoreRecord { count: 1, snapshot: SNAPSHOT, generation: 1, progress: Default::default() });
     // The snapshot is also being deleted, which must wait for the restore.
     let instance = planned_instance(&record, &[DISK], &[(SNAPSHOT, SnapshotState::Going)]);
     let mut observed = running(now);
@@ -279,7 +280,8 @@ fn instance_moves_once_replicas_are_in_sync() {
 fn restore_of_missing_snapshot_is_rejected_without_stopping_guest() {
     let mut now = Instant::now();
     let mut record = examples::instance(&[DISK], &[PORT]);
-    record.restore = Some(RestoreRecord { count: 1, snapshot: SNAPSHOT, generation: 1 });
+    record.restore =
+        Some(RestoreRecord { count: 1, snapshot: SNAPSHOT, generation: 1, progress: Default::default() });
     let instance = planned_instance(&record, &[DISK], &[(SNAPSHOT, SnapshotState::Going)]);
     let mut observed = running(now);
     observed.apply_step(
@@ -302,7 +304,8 @@ fn restore_runs_before_a_move_that_was_requested_later() {
         [(Power::Running, Some(LiveMove::Running)), (Power::Running, None), (Power::Off, None)]
     {
         let mut record = examples::instance(&[DISK], &[PORT]);
-        record.restore = Some(RestoreRecord { count: 1, snapshot: SNAPSHOT, generation: 1 });
+        record.restore =
+            Some(RestoreRecord { count: 1, snapshot: SNAPSHOT, generation: 1, progress: Default::default() });
         record.destination = Some("host-2".to_owned());
         record.live_move = live_move;
         record.power = power;

@@ -42,8 +42,12 @@ fn random_instance(rng: &mut StdRng, [volumes, ports, snapshots]: [&[Uuid]; 3]) 
     let snapshots: Vec<_> =
         random_subset(rng, snapshots).into_iter().map(|id| (id, random_snapshot_state(rng))).collect();
     let restore_source = snapshots.first().filter(|_| rng.random_bool(0.5));
-    record.restore =
-        restore_source.map(|(snapshot, _)| RestoreRecord { count: 1, snapshot: *snapshot, generation: 1 });
+    record.restore = restore_source.map(|(snapshot, _)| RestoreRecord {
+        count: 1,
+        snapshot: *snapshot,
+        generation: 1,
+        progress: Default::default(),
+    });
     planned_instance(&record, volumes, &snapshots)
 }
 
