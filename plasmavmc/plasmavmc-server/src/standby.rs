@@ -40,6 +40,8 @@ pub(crate) enum Relocation {
     /// A node that is down or cordoned is waited for, because it needs only the changes when it returns.
     FromLiveNodes,
     Always,
+    /// The copies keep failing although their node looks suitable, so any other is preferred.
+    Preferred,
 }
 
 impl Relocation {
@@ -90,9 +92,15 @@ impl Failover<'_> {
         let has_all_replicas = |node: &&String| replica_nodes.iter().all(|other| other == node);
         let mut current = replica_nodes.iter().copied().chain(self.source.standby.get(&self.id));
         let is_allowed = |node: &&String| relocation != Relocation::Never || has_all_replicas(node);
+        let waits = matches!(relocation, Relocation::Never | Relocation::FromLiveNodes);
         let reason_to_wait = replica_nodes.iter().find_map(|node| self.reason_to_wait_for(node));
-        if let Some(reason) = reason_to_wait.filter(|_| relocation != Relocation::Always) {
+        if let Some(reason) = reason_to_wait.filter(|_| waits) {
             return Err(reason);
+        }
+        if relocation == Relocation::Preferred
+            && let Ok(node) = question.choose(&replica_nodes)
+        {
+            return Ok(node);
         }
         if let Some(node) = current.find(|node| is_allowed(node) && question.check(node).is_ok()) {
             return Ok(node.clone());
@@ -102,7 +110,7 @@ impl Failover<'_> {
                 question.check(node).err().unwrap_or_else(|| "they are on different nodes".to_owned());
             return Err(format!("its replicas move only while it runs, and {reason}"));
         }
-        question.choose()
+        question.choose(&BTreeSet::new())
     }
 
     /// Whether the records already name `node` for the instance and all of its replicas.
@@ -244,12 +252,12 @@ impl<'a> Question<'a> {
         check_node(record, &host.record).map_err(|reason| format!("{node} cannot run it: {reason}"))
     }
 
-    /// Chooses among all nodes. Another zone is preferred, because nodes in one zone may fail together.
-    fn choose(&self) -> Result<String, String> {
+    /// Chooses among all nodes but `avoided`. Another zone is preferred, because nodes in one zone may fail together.
+    fn choose(&self, avoided: &BTreeSet<&String>) -> Result<String, String> {
         let own_node = &self.failover.record.machine;
         let mut suitable = BTreeSet::new();
         let mut reasons = Vec::new();
-        for node in self.nodes.keys().filter(|node| *node != own_node) {
+        for node in self.nodes.keys().filter(|node| *node != own_node && !avoided.contains(node)) {
             match self.check(node) {
                 Ok(()) => drop(suitable.insert(node.clone())),
                 Err(reason) => reasons.push(reason),

@@ -87,6 +87,9 @@ async fn other_projects_resources_are_not_found() {
             | "CheckRestore" | "RestoreDisks" | "ListNodeUsage" | "GetNodeUsage" | "ReadSamples"
             | "ReadHistory" | "MergeHistory" => Code::PermissionDenied,
             "UpdateCatalog" | "SetGroupUser" | "ListGroupChanges" => Code::PermissionDenied,
+            "AdoptSnapshot" | "DrainMachine" | "InspectReplica" | "ChangeReplicaSnapshots" => {
+                Code::PermissionDenied
+            }
             "ListBackupTargets" | "ListCatalog" => Code::Ok,
             // Operation requests have an ID but no project.
             operation if operation.ends_with("Operation") => Code::InvalidArgument,

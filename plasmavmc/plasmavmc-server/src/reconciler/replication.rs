@@ -24,6 +24,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(120);
 /// A replica that is lost this long after it could reconnect starts with the shortest delay again.
 const STABLE_TIME: Duration = Duration::from_secs(120);
+/// After this many synchronizations in a row have broken off, another node is tried.
+const BROKEN_SYNCS_MAX: u32 = 5;
 
 /// The state of the copy of a disk's snapshots to its replica's node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,6 +80,8 @@ pub(super) struct ReplicationState {
     failing_since: Option<Instant>,
     /// The time of the latest loss of a replica, and the delay before reconnecting.
     last_loss: Option<(Instant, Duration)>,
+    /// How many synchronizations of each disk have broken off since its replica was last in sync.
+    broken_syncs: BTreeMap<Uuid, u32>,
     /// The disks whose replicas an earlier process may have attached, possibly without a sync ID.
     unconfirmed: BTreeSet<Uuid>,
 }
@@ -153,6 +157,14 @@ impl ReplicationState {
         (is_in_sync, node): (bool, Option<String>),
         mirrors: BTreeMap<Uuid, MirrorState>,
     ) {
+        let has_broken_off = self.mirrors.get(&disk) == Some(&MirrorState::Failed);
+        let count = self.broken_syncs.entry(disk).or_default();
+        // The count also starts again with the attempt that follows its limit, which went to another node if possible.
+        if is_in_sync || (node.is_some() && *count >= BROKEN_SYNCS_MAX) {
+            *count = 0;
+        } else if has_broken_off {
+            *count += 1;
+        }
         self.in_sync.insert(disk, is_in_sync);
         self.nodes.remove(&disk);
         self.nodes.extend(node.map(|node| (disk, node)));
@@ -179,6 +191,11 @@ impl ReplicationState {
     /// Returns how long the attempts to synchronize have been failing.
     pub(super) fn failing_for(&self, now: Instant) -> Duration {
         self.failing_since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
+    }
+
+    /// Whether a disk's synchronizations start, but keep breaking off.
+    pub(super) fn keeps_breaking_off(&self, disk: Uuid) -> bool {
+        self.broken_syncs.get(&disk).is_some_and(|count| *count >= BROKEN_SYNCS_MAX)
     }
 
     /// Delays the next synchronization after a failed replica was detached.
@@ -381,6 +398,55 @@ mod tests {
             replication.on_replica_lost(now);
             assert_eq!(replication.retry_delay(now), Some(Duration::from_secs(expected_s)));
         }
+    }
+
+    #[test]
+    fn synchronizations_that_keep_breaking_off_are_noticed() {
+        let mut replication = ReplicationState::default();
+        let start = |replication: &mut ReplicationState| {
+            replication.update_replica(
+                DISK,
+                (false, Some("host-2".to_owned())),
+                [(DISK, MirrorState::Syncing(0))].into(),
+            );
+        };
+        for _ in 0..BROKEN_SYNCS_MAX {
+            assert!(!replication.keeps_breaking_off(DISK));
+            start(&mut replication);
+            replication.set_mirrors([(DISK, MirrorState::Failed)].into());
+            replication.update_replica(DISK, (false, None), [(DISK, MirrorState::Unmirrored)].into());
+        }
+        assert!(replication.keeps_breaking_off(DISK));
+        start(&mut replication);
+        assert!(!replication.keeps_breaking_off(DISK));
+    }
+
+    #[test]
+    fn replica_stays_in_sync_until_its_missing_snapshots_are_staged() {
+        let now = Instant::now();
+        let run = run(false, now);
+        let mut fixture = PlanFixture::new();
+        let id = Uuid::now_v7();
+        fixture.put(Kind::Instance, id, instance(true).record());
+        fixture.put(Kind::Volume, DISK, &*instance(true).volumes[&DISK]);
+        fixture.put(Kind::Snapshot, Uuid::now_v7(), &examples::snapshot(id, &[DISK], SnapshotState::Ready));
+        let instance = fixture.instance(id);
+        let mut replication =
+            ReplicationState { mirrors: [(DISK, MirrorState::Active)].into(), ..ReplicationState::default() };
+        assert_eq!(replication.background_step(&instance, &run, now), None, "a node is not upgraded");
+
+        replication.may_replace_replicas = true;
+        for (transfer, expected) in [
+            (None, Some(Step::SendSnapshots(DISK))),
+            (Some(TransferState::Sending(50)), None),
+            (Some(TransferState::RecentlyFailed), None),
+            (Some(TransferState::Staged), Some(Step::PartCopy(DISK))),
+        ] {
+            replication.transfers = transfer.map(|transfer| (DISK, transfer)).into_iter().collect();
+            assert_eq!(replication.background_step(&instance, &run, now), expected, "{transfer:?}");
+        }
+        replication.update_replica(DISK, (false, None), [(DISK, MirrorState::Unmirrored)].into());
+        assert_eq!(replication.background_step(&instance, &run, now), Some(Step::CommitSnapshots(DISK)));
     }
 
     #[test]

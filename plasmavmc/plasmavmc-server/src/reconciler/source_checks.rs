@@ -17,7 +17,7 @@ use uuid::Uuid;
 use crate::{progress::percent, volumes::Volumes};
 
 /// A check is cancelled, or its result dropped, when it has not been polled for this long.
-const POLL_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_TIMEOUT: Duration = Duration::from_secs(45);
 /// How long a failure is remembered, so that a failing drive is not read all the time.
 const FAILURE_RETENTION: Duration = Duration::from_secs(60);
 

@@ -90,7 +90,7 @@ export function volumes(instance) {
 export const snapshots = (instance) =>
   liveTable(() => vm.list("Snapshots/ListSnapshots", { instance: instance.id }), {
     noun: "snapshots",
-    empty: "Take a snapshot before a risky change. It stays on the instance's node.",
+    empty: "Take a snapshot before a risky change. It is deleted with the instance.",
     actions: [
       {
         label: "Take snapshot",
@@ -102,8 +102,10 @@ export const snapshots = (instance) =>
     ],
     columns: {
       Name: nameOf,
-      State: ({ state, error }) =>
-        badge(fromEnum(state, "SNAPSHOT_STATE"), error ? "bad" : state.endsWith("READY") ? "good" : "warn", error),
+      State: ({ state, error, protection }) =>
+        protection === "PROTECTION_STATE_UNPROTECTED"
+          ? badge("unprotected", "warn", "It would not survive the loss of its node or drive yet.")
+          : badge(fromEnum(state, "SNAPSHOT_STATE"), error ? "bad" : state.endsWith("READY") ? "good" : "warn", error),
       Created: (row) => time(row.created_unix_ms),
     },
     rowActions: (row) => [

@@ -205,6 +205,20 @@ async fn replica_leaves_a_drive_only_once_its_fault_has_lasted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn replica_whose_copies_keep_failing_moves_only_if_another_node_can_take_it() {
+    let fixture = Fixture::new().await;
+    fixture.set_in_sync(None).await;
+    for (is_cancelled, expected) in [(false, "n2"), (true, "n3")] {
+        fixture.edit(&CordonNode { node: "n3".to_owned(), is_cancelled }).await.unwrap();
+
+        assert_eq!(
+            fixture.assign_standby(Relocation::Preferred, true).await.unwrap().as_deref(),
+            Some(expected)
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn replica_waits_out_a_cordon_and_leaves_a_drained_node_after_the_source_is_read() {
     let fixture = Fixture::new().await;
     fixture.edit(&CordonNode { node: "n2".to_owned(), is_cancelled: false }).await.unwrap();

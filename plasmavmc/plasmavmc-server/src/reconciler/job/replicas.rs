@@ -139,8 +139,7 @@ impl Job<'_> {
         let is_relocating = record.destination.is_some()
             || record.disks.iter().filter_map(|disk| node_of(disk.volume)).any(|other| other != node);
         let wait = self.services.replica_wait;
-        let has_waited = self.observed.replication.failing_for(Instant::now()) >= wait;
-        if is_relocating || has_waited || self.guest()?.sync_ids(id).await?.is_empty() {
+        if is_relocating || self.has_given_up_on_replica(id) || self.guest()?.sync_ids(id).await?.is_empty() {
             return Ok(None);
         }
         if host.is_dead {
@@ -152,14 +151,26 @@ impl Job<'_> {
         Ok(Some(node))
     }
 
+    /// Whether the attempts to synchronize a disk have failed for so long that another node should be tried.
+    fn has_given_up_on_replica(self, id: Uuid) -> bool {
+        let replication = &self.observed.replication;
+        replication.failing_for(Instant::now()) >= self.services.replica_wait
+            || replication.keeps_breaking_off(id)
+    }
+
     async fn place_replica(self, id: Uuid) -> Result<String, Failure> {
         let instance = self.instance()?;
         let node = self.services.node.as_str();
         if let Some(destination) = &instance.record().destination {
             return Ok(destination.clone());
         }
-        let change =
-            AssignStandby { id: self.id, node, relocation: self.relocation(id)?, is_source_verified: false };
+        let relocation = self.relocation(id)?;
+        let change = AssignStandby {
+            id: self.id,
+            node,
+            relocation,
+            is_source_verified: relocation == Relocation::Preferred,
+        };
         let edit = self.services.editor.edit(instance.project(), &self.services.author, &change);
         if let (Some(standby_node), _) = Box::pin(edit).await? {
             return Ok(standby_node);
@@ -172,19 +183,30 @@ impl Job<'_> {
         volume.twin.ok_or_else(state_changed)
     }
 
-    /// Returns whether the instance's replicas may move for a disk that needs a full copy.
+    /// Returns whether the instance's replicas may move for a disk that needs a full copy. It is `Preferred` only
+    /// after the disks whose replicas are in sync have been read.
     fn relocation(self, id: Uuid) -> Result<Relocation, Failure> {
         let instance = self.instance()?;
-        let replication = &self.observed.replication;
-        if instance.record().disks.iter().any(|disk| replication.is_in_sync(instance, disk.volume)) {
-            // The standby checks move those, after reading the disks.
+        let mut in_sync: Vec<Uuid> = instance.record().disks.iter().map(|disk| disk.volume).collect();
+        in_sync.retain(|disk| self.observed.replication.is_in_sync(instance, *disk));
+        if self.has_given_up_on_replica(id) {
+            let check = self.services.source_checks.poll(&self.services.volumes, &in_sync);
+            check
+                .unwrap_or_else(|| Err("its disks are being checked".to_owned()))
+                .map_err(Failure::transient)?;
+            return Ok(Relocation::Preferred);
+        }
+        if !in_sync.is_empty() {
+            // The standby checks move those if necessary.
             return Ok(Relocation::Never);
         }
         let replica_node = instance.volumes.get(&id).and_then(|volume| volume.twin.as_ref());
         let host = replica_node.and_then(|node| self.services.editor.hosts().get(node));
-        let has_waited = replication.failing_for(Instant::now()) >= self.services.replica_wait;
-        let is_worth_waiting_for = host.is_some_and(|host| !host.is_dead) && !has_waited;
-        Ok(if is_worth_waiting_for { Relocation::FromLiveNodes } else { Relocation::Always })
+        Ok(if host.is_some_and(|host| !host.is_dead) {
+            Relocation::FromLiveNodes
+        } else {
+            Relocation::Always
+        })
     }
 
     /// Activates a fully synchronized replica and records it as in sync.

@@ -11,9 +11,12 @@ use photon_runtime::errors::chain;
 use uuid::Uuid;
 
 use super::*;
-use crate::volumes::{
-    TrashEntry, VolumeError, Volumes, backing_image_ids,
-    tests::{guest_io, setup},
+use crate::{
+    metadata::records::HostRecord,
+    volumes::{
+        TrashEntry, VolumeError, Volumes, backing_image_ids,
+        tests::{guest_io, setup},
+    },
 };
 
 const POOL: &str = "fast";
@@ -41,7 +44,10 @@ fn probe(volumes: &Volumes) -> Option<PoolProblem> {
 fn pool_files(volumes: &Volumes) -> Vec<PathBuf> {
     assert_eq!(probe(volumes), None);
     let entries = fs::read_dir(&volumes.pools.directories[POOL].path).unwrap();
-    entries.map(|entry| entry.unwrap().path()).filter(|path| !path.ends_with("owner")).collect()
+    entries
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| !path.ends_with("owner") && !path.ends_with(".probe"))
+        .collect()
 }
 
 #[tokio::test]
@@ -196,4 +202,27 @@ async fn hung_operation_is_abandoned() {
     let error = volumes.pools.run(POOL, hang).await.unwrap_err();
     assert_eq!(error.to_string(), "storage pool fast does not respond");
     volumes.in_pool("").ensure(Uuid::now_v7(), MIB, None).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs qemu-img"]
+async fn report_shows_a_failed_write_and_a_lost_file() {
+    let (dir, _, _) = setup();
+    let volumes = start(dir.path(), "a", &dir.path().join("mount"));
+    let id = Uuid::now_v7();
+    volumes.ensure(id, MIB, None).await.unwrap();
+    volumes.verify_readable(id, &|_, _| ()).await.unwrap();
+    let report = || volumes.pools.describe(&HostRecord::default()).pools.remove(POOL).unwrap();
+
+    let probe_file = volumes.pools.directories[POOL].path.join(".probe");
+    fs::remove_file(&probe_file).unwrap();
+    fs::create_dir(&probe_file).unwrap();
+    volumes.verify_readable(id, &|_, _| ()).await.unwrap_err();
+    probe(&volumes);
+    assert!(report().problem.unwrap().starts_with("cannot be written"));
+
+    fs::remove_dir(probe_file).unwrap();
+    fs::remove_file(&pool_files(&volumes)[0]).unwrap();
+    probe(&volumes);
+    assert_eq!((report().problem, report().lost_volumes), (None, [id].into()));
 }

@@ -81,7 +81,9 @@ pub(super) fn ensure_has_no_files(host: &Path) -> Result<()> {
     for subdir in ["guests", "volumes", "templates"] {
         // The directories are created on first use.
         let Ok(entries) = fs::read_dir(host.join(subdir)) else { continue };
-        let leftovers: Vec<_> = entries.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
+        let mut leftovers: Vec<_> = entries.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
+        // The node tests its drive with this file.
+        leftovers.retain(|path| !path.ends_with("volumes/.probe"));
         ensure!(leftovers.is_empty(), "files are left: {leftovers:?}");
     }
     Ok(())

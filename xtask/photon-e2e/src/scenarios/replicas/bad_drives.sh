@@ -19,7 +19,7 @@ photon vm node cordon n1
 launch_writer --pool fast
 photon vm node uncordon n1
 
-third_node() { printf '%s\n' n1 n2 n3 | grep -vxe $primary -e $replica; }
+third_node() { printf '%s\n' n1 n2 n3 | grep -vxe "$primary" -e "$replica"; }
 # Waits until the guest runs on its replica's node, and has a new replica on the third one.
 is_handed_over() {
     local third
@@ -67,7 +67,7 @@ snapshot_is_protected second
 count=$(stored "$(file_at $primary)")
 unmount_drive $primary
 eventually of writer ".machine == \"$replica\" and .state == \"OFF\""
-pool_is $primary 'is not mounted'
+pool_is $primary 'not( be)? mounted'
 mount_drive $primary
 primary=$replica
 photon vm snapshot restore first

@@ -58,7 +58,7 @@ has_caught_up 'restarts of the service, the guest and the replica, and a restore
 rm first_replica
 
 photon vm snapshot restore early
-was_copied_in_full 'a rollback'
+has_caught_up 'a rollback'
 
 # The restart saves the bitmap, and the crash leaves it incomplete.
 power_off

@@ -7,13 +7,15 @@
 new_drive() {
     mkdir "$1.medium" "$1.drive"
     mount -t tmpfs -o size=1G none "$1.medium"
+    # Nodes have mount namespaces of their own, which must see later mounts.
+    mount --bind --make-shared "$1.drive" "$1.drive"
     mount_drive "$1"
 }
 use_drive() { export PLASMAVMC__NODE__POOLS__FAST__PATH=$PWD/$1.drive PLASMAVMC__NODE__POOLS__FAST__DISK_GIB=20; }
 mount_drive() {
     bindfs -f "$1.medium" "$1.drive" &
     pids[$1.drive]=$!
-    eventually mountpoint "$1.drive"
+    eventually prints fuse stat --file-system --format %T "$1.drive"
 }
 # Every request fails from now on, also on open files.
 kill_drive() { kill_and_wait "${pids[$1.drive]}"; }

@@ -21,5 +21,5 @@ inventory() {
     photon -o json vm list | jq '.[].id'
     photon -o json vm volume list | jq '.[].id'
     photon -o json image list | jq '.[].id'
-    find n?/plasmavmc/volumes -type f | sort
+    find n?/plasmavmc/volumes -type f ! -name .probe | sort
 }
