@@ -46,6 +46,7 @@ mod metadata_budget;
 mod pages;
 mod quota;
 mod resource;
+pub mod restores;
 mod runner;
 mod scan;
 pub mod steady_clock;

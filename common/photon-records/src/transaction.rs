@@ -14,7 +14,7 @@ use metadata_store::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{CommitError, scan_keys};
+use crate::{CommitError, declarations::Mark, scan_keys};
 
 /// Maximum compares and writes per commit. The database accepts 1,024.
 const OPERATIONS_MAX: usize = 1_000;
@@ -196,6 +196,19 @@ impl<'a> Transaction<'a> {
     pub fn put_unchecked<E: Entity>(&mut self, key: String, record: &E) -> Result<(), CommitError> {
         let value = encode(record)?;
         self.commit.writes.push(Write::Put { key, value });
+        Ok(())
+    }
+
+    /// Returns a restored record, which this transaction has written, to the project file that created it.
+    ///
+    /// # Errors
+    /// If the record is not a JSON object.
+    pub fn set_mark(&mut self, key: &str, mark: &Mark) -> Result<(), CommitError> {
+        for write in self.commit.writes.iter_mut().filter(|write| write.key() == key) {
+            if let Write::Put { value, .. } = write {
+                *value = mark.add_to(key, value)?;
+            }
+        }
         Ok(())
     }
 

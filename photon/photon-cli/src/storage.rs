@@ -31,7 +31,10 @@ use photon_runtime::{operator::Misuse, output::Output, read_text};
 
 use crate::{connect::LightningStor, selection};
 
-pub(crate) use self::{key::project_of_key, usage::project_of_bucket};
+pub(crate) use self::{
+    key::{access_key_ids, project_of_key},
+    usage::project_of_bucket,
+};
 pub(crate) use photon_client::size::parse_size;
 
 const BUCKET_EXAMPLES: &str = "Examples:

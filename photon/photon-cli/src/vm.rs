@@ -44,7 +44,7 @@ use photon_runtime::output::Output;
 use tonic::{Response, Status};
 
 use crate::{
-    connect::{FiberLb, PlasmaVmc, PrismNet},
+    connect::{FiberLb, LightningStor, PlasmaVmc, PrismNet},
     lb::forward,
     service::{self, NotApplied, change, collect_pages, duration::parse_duration, name_or_id, names},
 };
@@ -284,7 +284,9 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
             transfer::export(disk.volume_id, &file, &session).await
         }
         VmCommand::Backup(args) => {
-            backup::run(*args, &session, PrismNet::connect(context, timeout_s).ok()).await
+            let networks = PrismNet::connect(context, timeout_s).ok();
+            let storage = LightningStor::connect(context, timeout_s).ok();
+            Box::pin(backup::run(*args, &session, networks, storage)).await
         }
         VmCommand::Exec(args) => exec::run(args, &session).await,
         VmCommand::Snapshot(command) => snapshot::run(command, &session).await,

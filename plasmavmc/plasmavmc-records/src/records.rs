@@ -185,6 +185,19 @@ pub struct FirstBootRecord {
     /// Base64-encoded.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub user_data: String,
+    /// The instance ID that cloud-init knows, if the disks come from an earlier instance with this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cloud_init_id: Option<Uuid>,
+    /// Whether the disks are a copy of another instance's, whose first boot cloud-init must not repeat.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_copy: bool,
+}
+
+impl FirstBootRecord {
+    /// Returns the instance ID that cloud-init sees.
+    pub fn id_in_guest(&self, instance: Uuid) -> Uuid {
+        self.cloud_init_id.unwrap_or(instance)
+    }
 }
 
 /// An instance's desired power state.

@@ -2,6 +2,7 @@
 //! authorizes the request, resolves names and delegates. Business rules live elsewhere.
 
 mod archives;
+mod backup_launches;
 mod backups;
 mod catalog;
 mod cleanups;

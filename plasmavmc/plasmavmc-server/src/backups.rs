@@ -12,10 +12,12 @@
 
 mod chunks;
 mod description;
+mod differences;
 mod index;
 mod prune;
 mod repository;
 mod servers;
+mod settings;
 mod targets;
 mod usage;
 
@@ -25,10 +27,12 @@ use uuid::Uuid;
 pub(crate) use self::{
     chunks::{Chunk, Uploader},
     description::{Description, restored_volume_id, serial_number},
+    differences::{access_keys, differences},
     index::DiskIndex,
     prune::Lock,
     repository::Repository,
     servers::report_servers,
+    settings::{BackupSource, Settings},
     targets::{LOCAL, Targets},
 };
 use crate::{hardware::Hardware, io_limits::IoLimits, networks::SavedPort};
@@ -60,6 +64,9 @@ pub(crate) struct Manifest {
     pub(crate) sequence: u64,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) ports: Vec<SavedPort>,
+    /// `None` in earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) settings: Option<Box<Settings>>,
 }
 
 /// A disk in a backup. Digests are hex-encoded.

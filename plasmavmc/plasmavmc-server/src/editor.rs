@@ -78,7 +78,7 @@ pub(crate) use self::{
     removal::{DeleteInstance, PurgeInstance},
     replica_snapshots::{CopiedSnapshot, FailMissingSnapshots, SetReplicaSnapshots, SetRestoreProgress},
     replicas::{DropReplica, PlaceReplica, SetInSyncReplica},
-    restores::RestoreArchived,
+    restores::{RestoreArchived, Restored},
     rollback::{FailedChange, RollBack},
     schedules::{RecordBackupAttempt, ScheduleBackups},
     snapshots::{
@@ -249,6 +249,7 @@ pub(crate) struct Editor {
     features: FeatureGate,
     lifecycle_features: FeatureGate,
     owners_gate: FeatureGate,
+    restore_features: FeatureGate,
     cleanups: Cleanups<Cleanup>,
     /// The creation that this editor's change completes.
     pending: Option<Arc<Pending<Cleanup>>>,
@@ -260,6 +261,7 @@ impl Editor {
             cleanups: Cleanups::new(store.clone(), keys::CLEANUPS),
             pending: None,
             owners_gate: FeatureGate::open(),
+            restore_features: FeatureGate::open(),
             runner: TransactionRunner::new(store),
             hosts,
             reserved_names: host_names::ReservedNames::default(),
@@ -292,6 +294,11 @@ impl Editor {
     /// Returns the gate of feature level `FAILOVER_CAPACITY`.
     pub(crate) fn lifecycle_features(&self) -> &FeatureGate {
         &self.lifecycle_features
+    }
+
+    /// Makes the restores of level `RELEASE_0_5` wait until `restore_features` opens.
+    pub(crate) fn with_restore_features(self, restore_features: FeatureGate) -> Self {
+        Self { restore_features, ..self }
     }
 
     /// Makes the users of placement groups wait until `owners_gate` opens.

@@ -10,6 +10,7 @@ mod lan;
 mod lookup;
 mod ports;
 mod provider;
+mod restored;
 mod saved;
 mod stand_ins;
 
@@ -17,8 +18,8 @@ use std::{error::Error as _, str::FromStr, time::Duration};
 
 use photon_runtime::{ClientTls, ConfigError, Context, advice::reworded, client::ClientError, errors::chain};
 use prismnet_proto::v1::{
-    ReportBackupServersRequest, backup_servers_client::BackupServersClient, networks_client::NetworksClient,
-    ports_client::PortsClient,
+    ReportBackupServersRequest, backup_servers_client::BackupServersClient,
+    floating_ips_client::FloatingIpsClient, networks_client::NetworksClient, ports_client::PortsClient,
 };
 use tonic::{Code, Response, Status, transport::Channel};
 
@@ -60,6 +61,10 @@ impl Networks {
 
     fn ports(&self) -> PortsClient<Channel> {
         PortsClient::new(self.channel.clone())
+    }
+
+    fn floating_ips(&self) -> FloatingIpsClient<Channel> {
+        FloatingIpsClient::new(self.channel.clone())
     }
 
     fn networks(&self) -> NetworksClient<Channel> {

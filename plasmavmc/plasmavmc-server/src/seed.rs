@@ -12,6 +12,7 @@ use fatfs::{FileSystem, FormatVolumeOptions, FsOptions, format_volume};
 use serde::Serialize;
 use uuid::Uuid;
 
+pub(crate) use self::network::is_slaac;
 use self::{network::Network, yaml::to_yaml};
 use crate::metadata::records::{FirstBootRecord, NicRecord};
 
@@ -20,6 +21,8 @@ const LABEL: [u8; 11] = *b"CIDATA     ";
 /// Space reserved for the FAT metadata.
 const TABLES_BYTES: usize = 64 << 10;
 const PAGE_BYTES: usize = 4 << 10;
+/// The vendor data of a copy.
+const COPY_HOOK: &str = concat!("#cloud-boothook\n", include_str!("seed/copy.sh"));
 
 /// The inputs of a guest's seed disk.
 #[derive(Debug, Clone, Copy)]
@@ -55,27 +58,29 @@ impl Seed<'_> {
         Ok(disk.into_inner())
     }
 
-    /// Returns the NoCloud files. All of them must exist, even if empty.
-    fn files(&self) -> io::Result<[(&'static str, Vec<u8>); 3]> {
+    /// Returns the NoCloud files. The first three must exist, even if empty.
+    fn files(&self) -> io::Result<Vec<(&'static str, Vec<u8>)>> {
         let first_boot = self.first_boot;
         let metadata = Metadata {
-            instance_id: self.instance,
+            instance_id: first_boot.id_in_guest(self.instance),
             local_hostname: &first_boot.host_name,
             public_keys: first_boot.keys.values().map(String::as_str).collect(),
         };
         let user_data = STANDARD.decode(&first_boot.user_data);
         let user_data = user_data.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
-        Ok([
+        let mut files = vec![
             ("meta-data", to_yaml(&metadata)?),
             ("user-data", user_data),
             ("network-config", to_yaml(&Network::from_nics(self.nics))?),
-        ])
+        ];
+        files.extend(first_boot.is_copy.then(|| ("vendor-data", COPY_HOOK.into())));
+        Ok(files)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read as _;
+    use std::{collections::BTreeMap, io::Read as _};
 
     use super::*;
 
@@ -86,6 +91,7 @@ mod tests {
             host_name: "web-1".to_owned(),
             keys: [("laptop".to_owned(), "ssh-ed25519 AAAA me: \"you\" #1 \u{7f}é😀".to_owned())].into(),
             user_data: STANDARD.encode(&user_data),
+            ..FirstBootRecord::default()
         };
         let seed = Seed { instance: Uuid::nil(), first_boot: &first_boot, nics: &[] };
         let disk = seed.build_disk().unwrap();
@@ -103,5 +109,19 @@ mod tests {
         assert_eq!(metadata["local-hostname"], "web-1");
         assert_eq!(metadata["public-keys"][0], first_boot.keys["laptop"]);
         assert_eq!(read("network-config"), r#"{"version":2,"ethernets":{}}"#);
+    }
+
+    #[test]
+    fn restored_disks_keep_their_id_and_only_copies_get_vendor_data() {
+        let files = |first_boot: &FirstBootRecord| {
+            BTreeMap::from_iter(Seed { instance: Uuid::nil(), first_boot, nics: &[] }.files().unwrap())
+        };
+
+        let restored = files(&FirstBootRecord { cloud_init_id: Some(Uuid::max()), ..Default::default() });
+        let copy = files(&FirstBootRecord { is_copy: true, ..Default::default() });
+
+        assert!(String::from_utf8_lossy(&restored["meta-data"]).contains(&Uuid::max().to_string()));
+        assert!(!restored.contains_key("vendor-data"));
+        assert!(copy["vendor-data"].starts_with(b"#cloud-boothook\n#!/bin/sh\n"));
     }
 }

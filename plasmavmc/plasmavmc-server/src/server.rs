@@ -8,7 +8,7 @@ use photon_registry::{ServiceInfo, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
     config::{check_address, check_writable_dir},
-    feature_level::{FAILOVER_CAPACITY, INSTANCE_PROTECTION, OWNERS, PROJECT_ISOLATION},
+    feature_level::{FAILOVER_CAPACITY, INSTANCE_PROTECTION, OWNERS, PROJECT_ISOLATION, RELEASE_0_5},
 };
 use plasmavmc_proto::{
     FILE_DESCRIPTOR_SET,
@@ -149,6 +149,7 @@ pub(crate) async fn start(
         .with_gate(isolation.clone())
         .with_features(context.feature_gate(INSTANCE_PROTECTION))
         .with_lifecycle_features(context.feature_gate(FAILOVER_CAPACITY))
+        .with_restore_features(context.feature_gate(RELEASE_0_5))
         .with_owners_gate(context.feature_gate(OWNERS));
     let account = config.images.as_ref().map(|images| ImagesAccount::new(images, config.tls.ca.as_deref()));
     let images = Images::new(account.clone(), &config.data_dir)?;

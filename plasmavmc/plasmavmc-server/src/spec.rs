@@ -27,7 +27,10 @@ pub(crate) use self::{
     hardware::merge_hardware,
     image::validate_image,
     import::{ImportedVolume, imported_volumes},
-    instance::{DISKS_MAX, new_instance, update_instance, validate_client_token, validate_shutdown_timeout},
+    instance::{
+        DISKS_MAX, LAUNCH_KEY, new_instance, requested_lifecycle, update_instance, validate_client_token,
+        validate_shutdown_timeout,
+    },
     interface::{INTERFACES_MAX, validate_interface},
     io_limits::merge_io_limits,
     key_pair::new_key_pair,

@@ -48,6 +48,11 @@ impl Mark {
         Ok(read(record)?.remove(WHOLE_RECORD))
     }
 
+    /// Returns the stored value of a record without parts, with this mark.
+    pub(crate) fn add_to(&self, key: &str, value: &[u8]) -> Result<Bytes, StoreError> {
+        write(key, value, &Marks::from([(WHOLE_RECORD.to_owned(), self.clone())]))
+    }
+
     /// Whether both name the same entry of the same file.
     pub fn is_same_entry(&self, other: &Self) -> bool {
         self.file == other.file && self.name == other.name

@@ -62,8 +62,7 @@ impl ResourceOptions {
         } else if let Some(name) = self.namespace.clone() {
             Namespaces::Database { project_id: None, name }
         } else if self.instance.is_some() {
-            // The records of an instance are saved with its disks.
-            Namespaces::ProjectsOnly
+            Namespaces::Service(plasmavmc_records::layout::NAMESPACE)
         } else {
             Namespaces::All
         }

@@ -341,6 +341,10 @@ async fn list(client: &LightningStor) -> Result<Vec<KeyRow>> {
     }
 }
 
+pub(crate) async fn access_key_ids(client: &LightningStor) -> Result<Vec<String>> {
+    Ok(list(client).await?.into_iter().map(|key| key.id).collect())
+}
+
 pub(crate) async fn project_of_key(client: &LightningStor, id: &str) -> Result<Option<Project>> {
     let key = list(client).await?.into_iter().find(|key| key.id == id);
     Ok(key.map(|key| Project { id: key.project, name: key.project_name }))

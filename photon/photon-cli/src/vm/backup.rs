@@ -6,13 +6,19 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use photon_runtime::{operator::NonInteractive, output::Row};
+use photon_runtime::{
+    operator::NonInteractive,
+    output::{Row, remark},
+};
 use plasmavmc_proto::v1;
 use serde::Serialize;
 
 use super::{Session, check_response, launch, parse::format_size, parse_duration, transfer};
 use crate::{
-    connect::PrismNet, dns::display::format_utc, outcome::report, question::confirm,
+    connect::{LightningStor, PrismNet},
+    dns::display::format_utc,
+    outcome::report,
+    question::confirm,
     selection::list::ProjectRow,
 };
 
@@ -37,8 +43,7 @@ enum BackupCommand {
         /// Filter by the name or ID that the instance had.
         instance: Option<String>,
     },
-    /// Create a new instance from a backup. It keeps its disk serial numbers, and its volume names and
-    /// addresses if they are free.
+    /// Bring back a deleted instance as it was, or create a copy under another name.
     #[command(mut_args = super::defaults::of_restore)]
     Restore {
         /// Backup ID.
@@ -76,10 +81,35 @@ enum BackupCommand {
     Target(Box<target::TargetCommand>),
 }
 
+/// Lists what a restore did not bring back. The instance exists by now, so this never fails.
+async fn print_differences(report: v1::RestoreReport, storage: Option<LightningStor>) {
+    let v1::RestoreReport { mut notes, access_keys } = report;
+    let valid = match storage.filter(|_| !access_keys.is_empty()) {
+        Some(storage) => crate::storage::access_key_ids(&storage).await.ok(),
+        None => None,
+    };
+    for id in access_keys {
+        match valid.as_ref().map(|valid| valid.contains(&id)) {
+            Some(true) => {}
+            Some(false) => {
+                notes.push(format!("access key {id}, which is in its user data, has been revoked"))
+            }
+            None => notes.push(format!("access key {id}, which is in its user data, could not be checked")),
+        }
+    }
+    if !notes.is_empty() {
+        remark("Not as in the backup:");
+    }
+    for note in notes {
+        remark(&format!("  {note}"));
+    }
+}
+
 pub(super) async fn run(
     Backups { target, command }: Backups,
     session: &Session,
     networks: Option<PrismNet>,
+    storage: Option<LightningStor>,
 ) -> Result<()> {
     let project = session.project();
     let mut backups = session.client.backups();
@@ -108,7 +138,10 @@ pub(super) async fn run(
                 backup_target: target,
                 ..Default::default()
             };
-            launch::launch(request, *options, session, networks).await
+            let wait = options.wait();
+            let mut pending = launch::begin(request, *options, session, networks).await?;
+            print_differences(pending.restore.take().unwrap_or_default(), storage).await;
+            launch::finish(pending, &wait, session).await
         }
         BackupCommand::Delete { backup, yes } => {
             confirm(&format!("This deletes backup {backup}."), yes, NonInteractive::Done)?;

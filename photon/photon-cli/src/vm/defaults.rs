@@ -29,7 +29,8 @@ pub(super) fn of_import(option: Arg) -> Arg {
 
 pub(super) fn of_restore(option: Arg) -> Arg {
     match option.get_id().as_str() {
-        "name" => with_default(option, "a generated name"),
+        "name" => with_default(option, "as in the backup if the original is gone, or else a generated name"),
+        "shutdown_timeout" => with_default(option, "as in the backup"),
         "networks" => with_default(option, "as in the backup, if they still exist"),
         id if SIZE.contains(&id) || HARDWARE.contains(&id) => with_default(option, "as in the backup"),
         _ => option,

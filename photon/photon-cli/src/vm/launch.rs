@@ -219,17 +219,17 @@ impl Options {
 pub(super) async fn run(args: Launch, session: &Session, networks: Option<PrismNet>) -> Result<()> {
     let base =
         CreateInstanceRequest { project: session.project(), source: Some(args.source), ..Default::default() };
-    launch(base, args.options, session, networks).await
+    let wait = args.options.wait();
+    finish(begin(base, args.options, session, networks).await?, &wait, session).await
 }
 
-/// Like [`run`], but takes the project and boot source from the partial request `base`.
-pub(super) async fn launch(
+/// Creates an instance with the project and boot source of the partial request `base`.
+pub(super) async fn begin(
     base: CreateInstanceRequest,
     options: Options,
     session: &Session,
     networks: Option<PrismNet>,
-) -> Result<()> {
-    let wait = options.wait();
+) -> Result<Operation> {
     let request = request_with_default_key(base, options, networks).await?;
     if let Some(Source::Image(image)) = &request.source {
         catalog::fetch_if_missing(image, session).await?;
@@ -240,11 +240,10 @@ pub(super) async fn launch(
         (Err(status), Some(Source::Image(image))) => Err(catalog::suggest(status, &image, session).await),
         (result, _) => result,
     };
-    let pending = check_response(result, || match requested_name.as_str() {
+    check_response(result, || match requested_name.as_str() {
         "" => "the instance was not created".to_owned(),
         name => format!("instance {name} was not created"),
-    })?;
-    finish(pending, &wait, session).await
+    })
 }
 
 /// Builds the create request. It authorizes the key of `photon vm ssh`, unless the options name another or none.

@@ -100,21 +100,21 @@ impl DiskArchives for Api {
 
     async fn check_restore(&self, request: Request<RestoreSpec>) -> Result<Response<RestoreOutcome>, Status> {
         let caller = Caller::admit_operator(&request, Action::Admin)?;
-        let plan = self.plan_restore(&caller.author(), request.get_ref(), "").boxed().await?;
+        let plan = self.plan_restore(&caller, request.get_ref(), "").boxed().await?;
         Ok(Response::new(plan.outcome))
     }
 
     async fn restore_disks(&self, request: Request<Messages>) -> Result<Response<RestoreOutcome>, Status> {
-        let author = Caller::admit_operator(&request, Action::Admin)?.author();
+        let caller = Caller::admit_operator(&request, Action::Admin)?;
         let mut messages = request.into_inner();
         let spec = next_message(&mut messages).await?.spec;
         let spec = spec.ok_or_else(|| invalid_field("spec", "the first message must have it"))?;
         // The UEFI variables are one more.
         in_range("disks", spec.disks.len(), 0..=DISKS_MAX + 1).map_err(EditError::from)?;
         let outcome = if spec.description.is_empty() {
-            self.restore_lost(author, spec, messages).boxed().await
+            self.restore_lost(caller.author(), spec, messages).boxed().await
         } else {
-            self.restore_described(author, spec, messages).boxed().await
+            self.restore_described(&caller, spec, messages).boxed().await
         };
         outcome.map(Response::new)
     }

@@ -9,43 +9,12 @@ use crate::{
     backups::{LOCAL, Manifest},
     editor::ScheduleBackups,
     metadata::{backups::TargetRecord, keys::Kind},
-    networks::SavedPort,
 };
 
 impl Api {
     /// Returns the key prefix of the backups that the caller may see: one project's, or empty for all.
-    async fn backup_scope(&self, caller: &Caller, project: &str) -> Result<String, Status> {
+    pub(super) async fn backup_scope(&self, caller: &Caller, project: &str) -> Result<String, Status> {
         Ok(self.projects.scope(caller, project).await?.map(|id| id + "/").unwrap_or_default())
-    }
-
-    /// Reads the backup that a new instance is restored from, and fills the request's defaults from it.
-    pub(super) async fn backup_to_restore(
-        &self,
-        caller: &Caller,
-        project: &str,
-        request: &mut v1::CreateInstanceRequest,
-    ) -> Result<Option<Manifest>, Status> {
-        if request.backup.is_empty() {
-            return Ok(None);
-        }
-        let repository = self.backups.open(&request.backup_target).await?;
-        let scope = self.backup_scope(caller, "").await?;
-        let mut manifest = repository.find(&scope, &request.backup).await?;
-        let saved = std::mem::take(&mut manifest.ports);
-        if manifest.project == project && !request.has_no_interface {
-            let mut notes = Vec::new();
-            let ports = self.networks.restorable_ports(project, &saved, &mut notes).await?;
-            // If a network or security group is gone, as in another cloud, the defaults of a launch apply.
-            if notes.is_empty() {
-                manifest.ports = ports.into_iter().map(SavedPort::unprivileged).collect();
-            }
-        }
-        for (requested, saved) in
-            [(&mut request.cpus, manifest.cpus), (&mut request.memory_mib, manifest.memory_mib)]
-        {
-            *requested = if *requested == 0 { saved } else { *requested };
-        }
-        Ok(Some(manifest))
     }
 }
 

@@ -131,6 +131,7 @@ fn import_spec(
             size_bytes,
             description,
             is_uefi_variables: Some(*id) == variables,
+            volume_id: id.to_string(),
             ..ImportDisk::default()
         });
     }

@@ -202,7 +202,7 @@ impl Api {
         }
         if let Some(request) = &spec.instance {
             let owner = (project.clone(), author.clone());
-            let creation = self.clone().create(owner, request.clone(), None, volumes.clone());
+            let creation = self.create(owner, request.clone(), None, volumes.clone());
             return Ok(Imported::Instance(Box::new(creation.boxed().await?)));
         }
         let volume = &volumes[0];

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::{Api, Caller, ResourceRef, wire};
 use crate::{
-    backups::Manifest,
+    backups::BackupSource,
     editor::{
         AttachVolume, Author, Change, CreateInstance, Created, DeleteInstance, DetachVolume, EditError,
         Editor, LaunchPlan, MoveInstance, PowerAction, RestoreSnapshot, SetPower, Stored, UpdateInstance,
@@ -36,10 +36,10 @@ const NAME_ATTEMPTS_MAX: u32 = 10;
 impl Api {
     /// Creates an instance with its ports, or neither.
     pub(super) async fn create(
-        self,
+        &self,
         (project, author): (String, Author),
         request: CreateInstanceRequest,
-        backup: Option<Manifest>,
+        backup: Option<&BackupSource>,
         imported: Vec<ImportedVolume>,
     ) -> Result<Stored<InstanceRecord>, Status> {
         for attempt in 0..NAME_ATTEMPTS_MAX {
@@ -47,16 +47,18 @@ impl Api {
                 LaunchPlan::Existing(created) => return self.load_instance(&project, created.instance).await,
                 LaunchPlan::New(name) => name,
             };
+            let original = backup.filter(|backup| backup.is_original).map(|backup| &backup.manifest);
+            let name = original.map_or(&*name, |manifest| &manifest.name);
             let change = CreateInstance {
-                id: Uuid::now_v7(),
+                id: original.map_or_else(Uuid::now_v7, |manifest| manifest.instance),
                 request: &request,
-                host_name: &name,
+                host_name: name,
                 nics: Vec::new(),
-                backup: backup.as_ref(),
+                backup,
                 imported: &imported,
             };
             // Only a first attempt takes over from another process, so that two cannot keep undoing each other.
-            let subject = if attempt == 0 { format!("instance {}", &*name) } else { String::new() };
+            let subject = if attempt == 0 { format!("instance {name}") } else { String::new() };
             let task = Cleanup::UnusedPorts { instance: change.id };
             let launch = |editor| self.launch_with_ports(editor, &project, &author, change);
             let result = if request.has_no_interface {
@@ -72,7 +74,8 @@ impl Api {
                 Err(status) => status,
             };
             match status.source().and_then(|source| source.downcast_ref()) {
-                Some(EditError::Exists { kind: Kind::Instance, .. }) if request.name.is_empty() => {}
+                Some(EditError::Exists { kind: Kind::Instance, .. })
+                    if request.name.is_empty() && original.is_none() => {}
                 Some(EditError::Commit(CommitError::Contended)) if attempt == 0 => {}
                 _ => return Err(status),
             }
@@ -89,7 +92,8 @@ impl Api {
     ) -> Result<(Created, Version), Status> {
         let CreateInstance { id, request, host_name, .. } = change;
         change.nics = match change.backup.filter(|_| !request.has_no_interface) {
-            Some(Manifest { ports, .. }) => {
+            Some(backup) => {
+                let ports = &backup.manifest.ports;
                 self.networks.recreate_ports(project, id, host_name, &request.interfaces, ports).await?
             }
             None => self.create_ports(project, (id, host_name), request).await?,
@@ -181,11 +185,21 @@ impl Instances for Api {
         if !request.backup.is_empty() && dry_run::is_active() {
             return Err(Status::unimplemented("a launch from a backup has no dry run"));
         }
-        let backup = self.backup_to_restore(&caller, &project, &mut request).await?;
+        let mut backup = None;
+        if !request.backup.is_empty() {
+            backup = Some(self.backup_to_restore(&caller, &project, &mut request).boxed().await?);
+        }
+        let api = self.clone();
+        let owner = (project, caller.author());
         // Run detached, so that a cancelled call does not leak ports.
-        let creation = self.clone().create((project, caller.author()), request, backup, Vec::new());
-        let stored = self.detached.run("instance creation", creation.boxed()).await?;
-        self.operation_response(stored).await
+        let creation = async move {
+            let stored = api.create(owner, request, backup.as_deref(), Vec::new()).await?;
+            let Some(backup) = backup else { return Ok((stored, None)) };
+            let report = api.finish_restore(&backup, &stored).boxed().await;
+            Ok((stored, Some(report)))
+        };
+        let (stored, restore) = self.detached.run("instance creation", creation.boxed()).await?;
+        Ok(self.operation_response(stored).await?.map(|operation| Operation { restore, ..operation }))
     }
 
     async fn get_instance(&self, request: Request<GetInstanceRequest>) -> Result<Response<Instance>, Status> {

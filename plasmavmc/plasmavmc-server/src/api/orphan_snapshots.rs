@@ -63,7 +63,7 @@ impl Api {
         };
         let record = spec::new_volume(&creation, None).map_err(EditError::from)?;
         let record = VolumeRecord { machine: Some(request.machine.clone()), ..record };
-        let volume = ImportedVolume { id: Uuid::now_v7(), record, is_uefi_variables: false };
+        let volume = ImportedVolume { id: Uuid::now_v7(), record, is_uefi_variables: false, is_copy: false };
         let change = ImportVolume { volume: &volume, node: &request.machine };
         self.editor.dry_run(&project, &author, &change).await?;
         let mut staged =

@@ -1,9 +1,9 @@
-//! The description of an instance or a detached volume in a backup of the whole cloud. Its field names must
-//! stay readable forever.
+//! The description of an instance or a detached volume in a backup. Its field names must stay readable forever.
 
 use std::collections::BTreeMap;
 
-use photon_records::unix_ms;
+use parking_lot::Mutex;
+use photon_records::{declarations::Mark, unix_ms};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -24,6 +24,9 @@ pub(crate) struct Description {
     pub(crate) boots_kernel: bool,
     pub(crate) volumes: BTreeMap<Uuid, VolumeRecord>,
     pub(crate) ports: Vec<SavedPort>,
+    /// The project files of the instance and its volumes. `photon restore` adds them from the backup's metadata.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) declared: BTreeMap<Uuid, Mark>,
 }
 
 pub(crate) fn serial_number(volume: Uuid) -> u128 {
@@ -31,11 +34,13 @@ pub(crate) fn serial_number(volume: Uuid) -> u128 {
 }
 
 /// Returns a new ID with the serial number of `original`, which may still exist, or be in a node's trash.
-/// `index` tells apart the disks of one instance, which may include a restored copy of another.
-pub(crate) fn restored_volume_id(original: Uuid, index: usize) -> Uuid {
-    let mut time = u128::from(unix_ms()) + 2 * index as u128;
-    if time == original.as_u128() >> SERIAL_BITS {
-        time += 1;
+pub(crate) fn restored_volume_id(original: Uuid) -> Uuid {
+    // Only the time tells copies of one volume apart, so this process never uses a time twice.
+    static LAST_UNIX_MS: Mutex<u64> = Mutex::new(0);
+    let mut time = LAST_UNIX_MS.lock();
+    *time = unix_ms().max(*time + 1);
+    if u128::from(*time) == original.as_u128() >> SERIAL_BITS {
+        *time += 1;
     }
-    Uuid::from_u128(time << SERIAL_BITS | serial_number(original))
+    Uuid::from_u128(u128::from(*time) << SERIAL_BITS | serial_number(original))
 }

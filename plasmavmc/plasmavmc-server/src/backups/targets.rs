@@ -117,7 +117,7 @@ impl Targets {
         Ok(())
     }
 
-    fn sealing_keys(&self) -> Result<SealingKeys, Status> {
+    pub(crate) fn sealing_keys(&self) -> Result<SealingKeys, Status> {
         let file = self.config.sealing_keys_file.as_ref();
         let file = file.ok_or_else(|| {
             Status::failed_precondition(

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{EditError, read::owning_project, transaction::Transaction};
 use crate::{
-    backups::{Manifest, restored_volume_id},
+    backups::BackupSource,
     metadata::{
         backups::BackupDisk,
         keys::{self, Kind},
@@ -102,7 +102,7 @@ impl Transaction<'_, '_> {
         instance_name: &str,
         request: &CreateInstanceRequest,
         image: Option<&(Uuid, ImageRecord)>,
-        backup: Option<&Manifest>,
+        backup: Option<&BackupSource>,
     ) -> Result<Disks, EditError> {
         let mut disks = Disks { pool: spec::validate_pool(&request.pool)?, ..Disks::default() };
         self.check_pool(&disks.pool).await?;
@@ -119,30 +119,8 @@ impl Transaction<'_, '_> {
             let (id, volume) = self.add_volume(volume).await?;
             disks.push(id, &volume, true)?;
         }
-        if let Some(manifest) = backup {
-            for (index, disk) in manifest.disks.iter().enumerate() {
-                let backup = Some(BackupDisk {
-                    target: request.backup_target.clone(),
-                    manifest: manifest.key(),
-                    index,
-                });
-                let pool = if request.pool.is_empty() { disk.pool.clone() } else { disks.pool.clone() };
-                if manifest.hardware.firmware_volume == Some(disk.volume) {
-                    disks.pool = pool;
-                    disks.firmware_backup = backup;
-                    continue;
-                }
-                let volume = VolumeRecord {
-                    name: self.free_volume_name(&disk.name, instance_name).await?,
-                    size_bytes: disk.size_bytes,
-                    pool,
-                    instance: Some(instance),
-                    backup,
-                    ..VolumeRecord::default()
-                };
-                let (id, volume) = self.add_volume_as(restored_volume_id(disk.volume, index), volume).await?;
-                disks.push(id, &volume, disk.ends_with_instance)?;
-            }
+        if let Some(backup) = backup {
+            Box::pin(self.add_saved_disks((instance, instance_name), request, backup, &mut disks)).await?;
         }
         let boot_volume = match &request.source {
             Some(Source::Volume(id_or_name)) => Some(id_or_name),

@@ -89,6 +89,11 @@ impl Transaction<'_, '_> {
         if !after.lifecycle.is_default() && before.is_none_or(|before| before.lifecycle.is_default()) {
             self.require_lifecycle_feature("a shutdown timeout, start order or deletion protection").await?;
         }
+        // With another ID, cloud-init would run the user data again.
+        let cloud_init_id = after.first_boot.cloud_init_id;
+        if cloud_init_id.is_some() && before.is_none_or(|before| before.first_boot.cloud_init_id.is_none()) {
+            self.require_restore_feature("a restore over a newer instance with the same name").await?;
+        }
         Ok(())
     }
 

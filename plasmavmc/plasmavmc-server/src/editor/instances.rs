@@ -1,6 +1,6 @@
 //! Creating and updating instances.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use metadata_store::Version;
 use photon_records::{declarations::dry_run, unix_ms};
@@ -17,15 +17,15 @@ use super::{
     transaction::{Transaction, check_version},
 };
 use crate::{
-    backups::Manifest,
+    backups::BackupSource,
     hardware::Hardware,
     hosts::{check_cpus, check_node},
     metadata::{
         cleanups::Cleanup,
         keys::{self, Kind},
         records::{
-            FirstBootRecord, Format, GroupRecord, GuestRecord, GuestState, ImageRecord, InstanceRecord,
-            KeyPairRecord, NicRecord, Power, ReservedRecord, TemplateRecord,
+            Format, GroupRecord, GuestRecord, GuestState, ImageRecord, InstanceRecord, KeyPairRecord,
+            NicRecord, Power, ReservedRecord, TemplateRecord,
         },
     },
     quota::Quota,
@@ -42,7 +42,7 @@ pub(crate) struct CreateInstance<'a> {
     pub(crate) host_name: &'a str,
     pub(crate) nics: Vec<NicRecord>,
     /// The backup that the request names.
-    pub(crate) backup: Option<&'a Manifest>,
+    pub(crate) backup: Option<&'a BackupSource>,
     /// Uploaded disks, which take the place of a source. Their data is on the node that the request names.
     pub(crate) imported: &'a [ImportedVolume],
 }
@@ -73,12 +73,15 @@ impl Change for CreateInstance<'_> {
             _ => Origin { new: spec::new_instance(request, None)?, image: None, template: None },
         };
         let name = spec::validate_host_name(self.host_name)?;
-        let mut keys = transaction.public_keys(&request.key_pairs).await?;
-        keys.extend(new.first_boot.keys.clone());
+        new.first_boot.host_name.clone_from(&name);
+        new.first_boot.keys.extend(transaction.public_keys(&request.key_pairs).await?);
+        let is_copy = backup.is_some() || self.imported.iter().any(|volume| volume.is_copy);
+        new.first_boot.is_copy = is_copy && request.user_data.is_empty();
+        new.image = image.as_ref().map(|(image, _)| *image);
         let mut disks = transaction.prepare_disks(id, &name, request, image.as_ref(), backup).await?;
         if template.is_none() {
             let backup_hardware =
-                backup.map(|manifest| Hardware { firmware_volume: None, ..manifest.hardware.clone() });
+                backup.map(|backup| Hardware { firmware_volume: None, ..backup.manifest.hardware.clone() });
             let requested =
                 spec::merge_hardware(request.hardware.as_ref(), backup_hardware.unwrap_or_default())?;
             let mut hardware = transaction.with_cpu_features(requested).await?;
@@ -88,21 +91,26 @@ impl Change for CreateInstance<'_> {
         }
         let installer = image.as_ref().filter(|(_, record)| record.format == Format::Iso);
         transaction.insert_cdroms(id, &mut new, request, installer.map(|(image, _)| *image)).await?;
-        let saved_limits = backup.map(|manifest| manifest.io_limits).unwrap_or_default();
+        let saved_limits = backup.map(|backup| backup.manifest.io_limits).unwrap_or_default();
         new.io_limits = spec::merge_io_limits(request.disk_iops, request.disk_mibps, saved_limits)?;
+        let mut placement = Cow::Borrowed(request);
+        if let Some(backup) = backup {
+            Box::pin(transaction.apply_saved_settings((id, &mut new), request, backup, &disks)).await?;
+        }
+        if let Some(group) = new.group.filter(|_| request.group.is_empty()) {
+            placement.to_mut().group = group.to_string();
+        }
         transaction.require_new_settings(None, &new).await?;
         transaction.usage.allocate(Quota::Instances, 1)?;
         transaction.usage.allocate(Quota::Cpus, new.cpus.into())?;
         transaction.usage.allocate(Quota::MemoryMib, new.memory_mib.into())?;
         transaction.rename(Kind::Instance, id, "", &name).await?;
-        let (node, group) = transaction.place((id, &new), request, &disks, template.as_ref()).await?;
+        let (node, group) = transaction.place((id, &new), &placement, &disks, template.as_ref()).await?;
         if let Some((image, _)) = image.as_ref().filter(|(_, record)| record.disk_bytes == 0) {
             transaction.add_image_reference(*image, id)?;
         }
         let record = InstanceRecord {
-            first_boot: FirstBootRecord { host_name: name.clone(), keys, ..new.first_boot },
             name,
-            image: image.map(|(image, _)| image),
             disks: disks.records,
             nics: self.nics.clone(),
             machine: node,
@@ -122,6 +130,9 @@ impl Change for CreateInstance<'_> {
             });
         }
         transaction.add(Kind::Instance, id, &record)?;
+        let mark =
+            backup.filter(|backup| backup.is_original).and_then(|backup| backup.saved.declared.get(&id));
+        transaction.restore_mark(Kind::Instance, id, mark)?;
         Ok(Created { instance: id, record, is_new: true })
     }
 }

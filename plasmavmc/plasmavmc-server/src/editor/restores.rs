@@ -3,27 +3,28 @@
 //! The disks become new volumes whose files are complete before this commit, so a guest sees either all of
 //! the old disks or all of the restored ones.
 
+mod launches;
+mod replacement;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata_store::Version;
-use photon_records::unix_ms;
+use metadata_store::{MetadataStore as _, Version};
+use photon_records::{declarations::Mark, unix_ms};
 use plasmavmc_proto::v1::{CreateInstanceRequest, UpdateVolumeRequest};
 use uuid::Uuid;
 
 use super::{
-    Change, EditError, ImportVolume, attachments::ensure_not_moving, disks::Disks, hardware::check_devices,
-    transaction::Transaction,
+    Change, EditError, Editor, ImportVolume, disks::Disks, read::owning_project, transaction::Transaction,
 };
 use crate::{
-    backups::{Description, serial_number},
+    backups::{Description, differences, serial_number},
     hardware::Hardware,
-    hosts::check_node,
     metadata::{
         keys::{self, Kind},
-        records::{DiskRecord, GroupRecord, InstanceRecord, NicRecord, ReservedRecord, VolumeRecord},
+        records::{DiskRecord, FirstBootRecord, GroupRecord, InstanceRecord, NicRecord, VolumeRecord},
     },
     quota::{Quota, gib},
-    spec::{self, DISKS_MAX, ImportedVolume},
+    spec::{self, ImportedVolume, LAUNCH_KEY},
 };
 
 /// Creates the instance or volume, or replaces the disks of the instance if it exists.
@@ -31,35 +32,42 @@ use crate::{
 pub(crate) struct RestoreArchived {
     /// The ID of the instance after the restore.
     pub(crate) id: Uuid,
+    /// The ID of the instance in the backup.
+    pub(crate) saved_id: Uuid,
     pub(crate) saved: Description,
     /// The name of a copy. Otherwise empty.
     pub(crate) new_name: String,
     /// The new volumes, by their IDs in the backup.
     pub(crate) volumes: BTreeMap<Uuid, ImportedVolume>,
+    /// The interfaces of a new instance.
     pub(crate) nics: Vec<NicRecord>,
+    /// The saved MAC addresses that other ports have now.
+    pub(crate) taken_macs: BTreeSet<String>,
     /// The node that has the files. Empty in a dry run that chooses one.
     pub(crate) node: String,
     /// Whether the instance is expected to exist.
     pub(crate) replaces: bool,
 }
 
-impl Change for RestoreArchived {
+#[derive(Debug)]
+pub(crate) struct Restored {
     /// The node of the disks.
-    type Output = String;
+    pub(crate) node: String,
+    /// The differences from the backup.
+    pub(crate) notes: Vec<String>,
+}
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<String, EditError> {
+impl Change for RestoreArchived {
+    type Output = Restored;
+
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Restored, EditError> {
+        if self.is_copy() && transaction.project != self.saved.project {
+            transaction.require_restore_feature("a restore into another project").await?;
+        }
         match &self.saved.instance {
             Some(saved) if self.replaces => Box::pin(self.replace_disks(transaction, saved)).await,
             Some(saved) => Box::pin(self.create_instance(transaction, saved)).await,
-            None => {
-                let mut volume = self.volumes.values().next().ok_or_else(incomplete)?.clone();
-                if !self.new_name.is_empty() {
-                    let request =
-                        UpdateVolumeRequest { name: Some(self.new_name.clone()), ..Default::default() };
-                    volume.record = spec::update_volume(&request, volume.record)?;
-                }
-                Ok(ImportVolume { volume: &volume, node: &self.node }.decide(transaction).await?.0)
-            }
+            None => Box::pin(self.create_volume(transaction)).await,
         }
     }
 }
@@ -69,16 +77,33 @@ fn incomplete() -> EditError {
 }
 
 impl RestoreArchived {
+    pub(crate) fn is_copy(&self) -> bool {
+        !self.new_name.is_empty()
+    }
+
+    async fn create_volume(&self, transaction: &mut Transaction<'_, '_>) -> Result<Restored, EditError> {
+        let (saved_id, volume) = self.volumes.first_key_value().ok_or_else(incomplete)?;
+        let mut volume = volume.clone();
+        if self.is_copy() {
+            let request = UpdateVolumeRequest { name: Some(self.new_name.clone()), ..Default::default() };
+            volume.record = spec::update_volume(&request, volume.record)?;
+        }
+        let (node, record) = ImportVolume { volume: &volume, node: &self.node }.decide(transaction).await?;
+        if !self.is_copy() {
+            transaction.restore_volume_mark(&self.saved, (*saved_id, volume.id), &BTreeSet::new()).await?;
+        }
+        Ok(Restored { node, notes: differences(&self.saved, None, &[(volume.id, record)].into()) })
+    }
+
     async fn create_instance(
         &self,
         transaction: &mut Transaction<'_, '_>,
         saved: &InstanceRecord,
-    ) -> Result<String, EditError> {
+    ) -> Result<Restored, EditError> {
         let id = self.id;
         let mut record = InstanceRecord {
             nics: self.nics.clone(),
             hardware: self.hardware(transaction, saved).await?,
-            devices: self.devices(saved),
             template: None,
             restore: None,
             destination: None,
@@ -98,108 +123,51 @@ impl RestoreArchived {
             stamp: transaction.stamp(),
             ..saved.clone()
         };
-        if !self.new_name.is_empty() {
+        if self.is_copy() {
             record.name = spec::validate_host_name(&self.new_name)?;
-            record.first_boot.host_name.clone_from(&record.name);
+            let mut keys = record.first_boot.keys;
+            keys.retain(|_, _| transaction.project == self.saved.project);
+            let host_name = record.name.clone();
+            record.first_boot = FirstBootRecord { host_name, keys, is_copy: true, ..Default::default() };
             record.backup_schedule = None;
             record.group = None;
         }
         transaction.rename(Kind::Instance, id, "", &record.name).await?;
-        self.reference_images(transaction, &mut record).await?;
+        transaction.reference_images((id, &mut record), &BTreeSet::new(), self.saved.boots_kernel).await?;
         transaction.require_new_settings(None, &record).await?;
         transaction.usage.allocate(Quota::Instances, 1)?;
         transaction.usage.allocate(Quota::Cpus, record.cpus.into())?;
         transaction.usage.allocate(Quota::MemoryMib, record.memory_mib.into())?;
-        let disks = self.add_volumes(transaction, saved, &record.name, &BTreeSet::new()).await?;
-        let mut placement = CreateInstanceRequest { machine: self.node.clone(), ..Default::default() };
-        if let Some(group) = record.group {
-            let key = keys::object(Kind::Group, transaction.project, group);
-            if transaction.records.peek::<GroupRecord>(&key).await?.is_some() {
-                placement.group = group.to_string();
-            }
-        }
+        let (disks, volumes) = self.add_volumes(transaction, saved, &record.name, &BTreeMap::new()).await?;
+        let group = transaction.existing_group(record.group).await?;
+        let placement = CreateInstanceRequest {
+            machine: self.node.clone(),
+            group: group.map(|group| group.to_string()).unwrap_or_default(),
+            ..Default::default()
+        };
         (record.machine, record.group) = transaction.place((id, &record), &placement, &disks, None).await?;
+        record.devices = restored_devices(saved, &disks.records);
         record.disks = disks.records;
         transaction.add(Kind::Instance, id, &record)?;
-        Ok(record.machine)
+        transaction.restore_mark(Kind::Instance, id, self.saved.declared.get(&id))?;
+        Ok(Restored { notes: differences(&self.saved, Some(&record), &volumes), node: record.machine })
     }
 
-    /// Keeps the images that still exist.
-    async fn reference_images(
-        &self,
-        transaction: &mut Transaction<'_, '_>,
-        record: &mut InstanceRecord,
-    ) -> Result<(), EditError> {
-        let mut referenced = BTreeSet::new();
-        for slot in [&mut record.image, &mut record.cdrom, &mut record.driver_cdrom] {
-            let Some(image) = *slot else { continue };
-            match transaction.image(image).await {
-                Err(EditError::Missing { .. }) => *slot = None,
-                result => referenced.extend((result?.disk_bytes == 0).then_some(image)),
-            }
-        }
-        if self.saved.boots_kernel && record.image.is_none() {
-            return Err(EditError::Precondition("the instance boots a kernel image that has been deleted"));
-        }
-        referenced.into_iter().try_for_each(|image| transaction.add_image_reference(image, self.id))
-    }
-
-    /// Swaps the disks that are in the backup, and restarts the guest. Newer disks stay attached.
-    async fn replace_disks(
-        &self,
-        transaction: &mut Transaction<'_, '_>,
-        saved: &InstanceRecord,
-    ) -> Result<String, EditError> {
-        let (version, mut record) = transaction.instance(self.id).await?;
-        ensure_not_moving(&record)?;
-        if !self.node.is_empty() && record.machine != self.node {
-            return Err(EditError::Precondition("the instance has moved to another node; try again"));
-        }
-        let replaced = replaced_volumes(&record, saved);
-        let mut freed_names = BTreeSet::new();
-        let mut replicas = BTreeMap::<String, Vec<Uuid>>::new();
-        for id in &replaced {
-            let (version, volume): (Version, VolumeRecord) = transaction.object(Kind::Volume, *id).await?;
-            transaction.remove_volume(*id, (version, &volume)).await?;
-            freed_names.insert(volume.name);
-            if let Some(node) = volume.twin {
-                replicas.entry(node).or_default().push(*id);
-            }
-        }
-        transaction.release_reservations(replicas, None).await?;
-        transaction.fail_snapshots(self.id, "its disks were replaced from a backup", |_, _| true).await?;
-        let disks = self.add_volumes(transaction, saved, &record.name, &freed_names).await?;
-        let update = |reserved: &mut ReservedRecord| {
-            reserved.volumes.retain(|volume, _| !replaced.contains(volume));
-            reserved.volumes.extend(&disks.new_gib);
-        };
-        transaction.reserve(&record.machine, update).await?;
-        record.disks.retain(|disk| !replaced.contains(&disk.volume));
-        record.disks = [disks.records, record.disks].concat();
-        record.devices.retain(|volume, _| !replaced.contains(volume));
-        record.devices.extend(self.devices(saved));
-        record.hardware = self.hardware(transaction, saved).await?;
-        record.epoch += 1;
-        if record.visible_disks().count() > DISKS_MAX {
-            return Err(EditError::Precondition("the instance would have too many disks; detach newer ones"));
-        }
-        check_devices(&record)?;
-        transaction.suitable_nodes(Some(&record.machine), |host| check_node(&record, host)).await?;
-        Ok(transaction.bump_generation(self.id, version, record, "restore")?.machine)
-    }
-
+    /// `replaced` has the names of the volumes that this change deletes.
     async fn add_volumes(
         &self,
         transaction: &mut Transaction<'_, '_>,
         saved: &InstanceRecord,
         instance_name: &str,
-        freed_names: &BTreeSet<String>,
-    ) -> Result<Disks, EditError> {
+        replaced: &BTreeMap<Uuid, String>,
+    ) -> Result<(Disks, BTreeMap<Uuid, VolumeRecord>), EditError> {
         let mut disks = Disks::default();
+        let mut records = BTreeMap::new();
+        let replaced_ids = replaced.keys().copied().collect();
         for disk in &saved.disks {
             let volume = self.volumes.get(&disk.volume).ok_or_else(incomplete)?;
             let mut record = VolumeRecord { instance: Some(self.id), ..volume.record.clone() };
-            if !freed_names.contains(&record.name) {
+            if !replaced.values().any(|name| *name == record.name) {
                 record.name = transaction.free_volume_name(&record.name, instance_name).await?;
             }
             if let Some(image) = record.image {
@@ -207,9 +175,13 @@ impl RestoreArchived {
             }
             disks.new_gib.insert(volume.id, gib(record.size_bytes));
             disks.records.push(DiskRecord { volume: volume.id, ..*disk });
-            transaction.add_volume_as(volume.id, record).await?;
+            let (id, record) = transaction.add_volume_as(volume.id, record).await?;
+            if !self.is_copy() && record.name == volume.record.name {
+                transaction.restore_volume_mark(&self.saved, (disk.volume, id), &replaced_ids).await?;
+            }
+            records.insert(id, record);
         }
-        Ok(disks)
+        Ok((disks, records))
     }
 
     async fn hardware(
@@ -221,22 +193,106 @@ impl RestoreArchived {
         let firmware_volume = hardware.firmware_volume.and_then(|id| Some(self.volumes.get(&id)?.id));
         transaction.with_cpu_features(Hardware { firmware_volume, ..hardware }).await.map(Some)
     }
+}
 
-    fn devices(&self, saved: &InstanceRecord) -> BTreeMap<Uuid, String> {
-        saved.devices.iter().filter_map(|(id, name)| Some((self.volumes.get(id)?.id, name.clone()))).collect()
+/// Returns the device names of the restored `disks`.
+fn restored_devices(saved: &InstanceRecord, disks: &[DiskRecord]) -> BTreeMap<Uuid, String> {
+    let mut unmatched: Vec<Uuid> = disks.iter().map(|disk| disk.volume).collect();
+    let mut devices = BTreeMap::new();
+    for disk in &saved.disks {
+        let index = unmatched.iter().position(|id| serial_number(*id) == serial_number(disk.volume));
+        let id = index.map(|index| unmatched.remove(index));
+        devices.extend(id.zip(saved.devices.get(&disk.volume).cloned()));
+    }
+    devices
+}
+
+impl Transaction<'_, '_> {
+    /// Keeps the images that still exist. The instance already has references to those in `referenced`.
+    async fn reference_images(
+        &mut self,
+        (id, record): (Uuid, &mut InstanceRecord),
+        referenced: &BTreeSet<Uuid>,
+        boots_kernel: bool,
+    ) -> Result<(), EditError> {
+        let mut needed = BTreeSet::new();
+        for slot in [&mut record.image, &mut record.cdrom, &mut record.driver_cdrom] {
+            let Some(image) = slot.filter(|image| !referenced.contains(image)) else { continue };
+            match self.image(image).await {
+                Err(EditError::Missing { .. }) => *slot = None,
+                result => needed.extend((result?.disk_bytes == 0).then_some(image)),
+            }
+        }
+        if boots_kernel && record.image.is_none() {
+            return Err(EditError::Precondition("the instance boots a kernel image that the project lacks"));
+        }
+        needed.into_iter().try_for_each(|image| self.add_image_reference(image, id))
+    }
+
+    async fn existing_group(&self, group: Option<Uuid>) -> Result<Option<Uuid>, EditError> {
+        let Some(id) = group else { return Ok(None) };
+        let entry = self.records.peek::<GroupRecord>(&keys::object(Kind::Group, self.project, id)).await?;
+        Ok(entry.map(|_| id))
+    }
+
+    pub(super) fn restore_mark(
+        &mut self,
+        kind: Kind,
+        id: Uuid,
+        mark: Option<&Mark>,
+    ) -> Result<(), EditError> {
+        let Some(mark) = mark else { return Ok(()) };
+        Ok(self.records.set_mark(&keys::object(kind, self.project, id), mark)?)
+    }
+
+    /// Returns a volume to its project file, unless the original, which may have been renamed, is still there.
+    async fn restore_volume_mark(
+        &mut self,
+        saved: &Description,
+        (original, restored): (Uuid, Uuid),
+        replaced: &BTreeSet<Uuid>,
+    ) -> Result<(), EditError> {
+        let Some(mark) = saved.declared.get(&original) else { return Ok(()) };
+        if replaced.contains(&original) || owning_project(self.records.store(), original).await?.is_none() {
+            self.restore_mark(Kind::Volume, restored, Some(mark))?;
+        }
+        Ok(())
     }
 }
 
-/// Returns the current disks that those of a backup replace. After an earlier restore, only their serial
-/// numbers match.
-fn replaced_volumes(current: &InstanceRecord, saved: &InstanceRecord) -> BTreeSet<Uuid> {
-    let mut replaced = BTreeSet::from_iter(current.firmware_volume());
-    for disk in &saved.disks {
-        let ids = current.disks.iter().map(|disk| disk.volume);
-        let matches =
-            ids.filter(|id| serial_number(*id) == serial_number(disk.volume) && !replaced.contains(id));
-        let closest = matches.min_by_key(|id| *id != disk.volume);
-        replaced.extend(closest);
+impl Editor {
+    /// Returns the project files of a described instance and its volumes.
+    pub(crate) async fn marks(
+        &self,
+        instance: Uuid,
+        description: &Description,
+    ) -> Result<BTreeMap<Uuid, Mark>, EditError> {
+        let volumes = description.volumes.keys().map(|id| (Kind::Volume, *id));
+        let mut marks = BTreeMap::new();
+        for (kind, id) in volumes.chain([(Kind::Instance, instance)]) {
+            let key = keys::object(kind, &description.project, id);
+            if let Some(record) = self.store().get(&key, Version::ABSENT).await? {
+                marks.extend(Mark::of(&record)?.map(|mark| (id, mark)));
+            }
+        }
+        Ok(marks)
     }
-    replaced
+
+    /// Returns a note for each SSH key that restored disks authorize, but that the project no longer has.
+    pub(crate) async fn deleted_keys(
+        &self,
+        project: &str,
+        saved: &InstanceRecord,
+    ) -> Result<Vec<String>, EditError> {
+        let mut notes = Vec::new();
+        for name in saved.first_boot.keys.keys().filter(|name| *name != LAUNCH_KEY) {
+            match self.resolve_id(Kind::KeyPair, project, name).await {
+                Err(EditError::Missing { .. }) => {
+                    notes.push(format!("SSH key {name} has been deleted, but the disks still authorize it"));
+                }
+                result => drop(result?),
+            }
+        }
+        Ok(notes)
+    }
 }

@@ -30,6 +30,7 @@ pub(crate) struct Transaction<'a, 's> {
     pub(super) hosts: &'a Hosts,
     pub(super) features: &'a FeatureGate,
     pub(super) lifecycle_features: &'a FeatureGate,
+    pub(super) restore_features: &'a FeatureGate,
     cleanups: &'a Cleanups<Cleanup>,
     /// The creation that the commit completes.
     pub(super) pending: Option<&'a Pending<Cleanup>>,
@@ -59,6 +60,7 @@ impl<'a, 's> Transaction<'a, 's> {
             hosts,
             features,
             lifecycle_features: &editor.lifecycle_features,
+            restore_features: &editor.restore_features,
             cleanups: &editor.cleanups,
             pending: editor.pending.as_deref(),
             author,
@@ -104,6 +106,12 @@ impl<'a, 's> Transaction<'a, 's> {
     /// Like [`Self::require_feature`], for level `FAILOVER_CAPACITY`.
     pub(super) async fn require_lifecycle_feature(&self, feature: &str) -> Result<(), EditError> {
         let result = self.lifecycle_features.require(feature).await;
+        result.map_err(|status| EditError::NotUpgraded(status.message().to_owned()))
+    }
+
+    /// Like [`Self::require_feature`], for level `RELEASE_0_5`.
+    pub(super) async fn require_restore_feature(&self, feature: &str) -> Result<(), EditError> {
+        let result = self.restore_features.require(feature).await;
         result.map_err(|status| EditError::NotUpgraded(status.message().to_owned()))
     }
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use prismnet_proto::v1::{
-    Binding, GetPortStatusRequest, PlugPortRequest, TapPlace, UnplugPortRequest, binding::Place,
+    Binding, GetPortStatusRequest, PlugPortRequest, PortSpec, TapPlace, UnplugPortRequest, UpdatePortRequest,
+    binding::Place,
 };
 use tokio::time::{Instant, sleep};
 use tonic::Status;
@@ -36,7 +37,16 @@ impl Networks {
             port: nic.port.to_string(),
             binding: Some(Binding { machine: node.to_owned(), place }),
         };
-        self.map_response(self.ports().plug_port(as_holder(request)).await)?;
+        let port = self.map_response(self.ports().plug_port(as_holder(request.clone())).await)?;
+        // A restore has given the interface its earlier address, which only an unbound port accepts.
+        if nic.ends_with_instance && port.mac_address != nic.mac {
+            self.unplug(project, nic.port).await?;
+            let spec = Some(PortSpec { mac_address: Some(nic.mac.clone()), ..PortSpec::default() });
+            let update =
+                UpdatePortRequest { project: project.to_owned(), port: port.id, spec, expected_version: 0 };
+            self.map_response(self.ports().update_port(as_holder(update)).await)?;
+            self.map_response(self.ports().plug_port(as_holder(request)).await)?;
+        }
         self.wait_until_up(project, nic.port, (node, &name)).await?;
         Ok(name)
     }

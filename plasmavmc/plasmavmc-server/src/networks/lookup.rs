@@ -75,6 +75,16 @@ impl Networks {
             .collect())
     }
 
+    pub(super) async fn list_floating_ips(&self, project: &str) -> Result<Vec<v1::FloatingIp>, Status> {
+        let page = |page_token| async {
+            let request =
+                v1::ListFloatingIpsRequest { project: project.to_owned(), page_token, page_size: 0 };
+            self.map_response(self.floating_ips().list_floating_ips(request).await)
+                .map(|page| (page.floating_ips, page.next_page_token))
+        };
+        fetch_all_pages(page).await
+    }
+
     pub(super) async fn list_ports(&self, project: &str) -> Result<Vec<v1::Port>, Status> {
         let page = |page_token| async {
             let request =

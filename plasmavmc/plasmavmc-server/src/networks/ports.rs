@@ -4,8 +4,8 @@ use futures::future::{join_all, try_join_all};
 use photon_runtime::advice::invalid_field;
 use plasmavmc_proto::v1::InterfaceSpec;
 use prismnet_proto::v1::{
-    CreatePortRequest, FixedIpSpec, FixedIpSpecs, GetNetworkRequest, GetPortRequest, Network, Port, PortSpec,
-    Texts,
+    CreatePortRequest, FixedIpSpec, FixedIpSpecs, GetDefaultsRequest, GetNetworkRequest, GetPortRequest,
+    Network, Port, PortSpec, Texts, hosts_client::HostsClient,
 };
 use tonic::{Code, Status};
 use uuid::Uuid;
@@ -141,7 +141,7 @@ impl Networks {
             return provider.claim_port(owner, &spec.port).await;
         }
         let network = self.resolve_network(owner.project, &spec.network).await?;
-        let saved = saved.filter(|saved| saved.network == network.id).cloned().unwrap_or_default();
+        let mut saved = saved.map(|saved| saved.for_network(&network.id)).unwrap_or_default();
         let is_customized = *spec != InterfaceSpec { network: spec.network.clone(), ..Default::default() };
         if !saved.port.is_empty() && !is_customized {
             match provider.claim_port(owner, &saved.port).await {
@@ -149,13 +149,14 @@ impl Networks {
                 result => return result,
             }
         }
-        let request = port_request(owner, &network, index, spec, &saved);
-        match provider.create_port(owner, &network, request).await {
-            Err(status) if !saved.mac.is_empty() && is_refusal(&status) => {
-                let request = port_request(owner, &network, index, spec, &saved.without_addresses());
-                provider.create_port(owner, &network, request).await
+        loop {
+            let request = port_request(owner, &network, index, spec, &saved);
+            match provider.create_port(owner, &network, request).await {
+                Err(status) if !saved.mac.is_empty() && is_refusal(&status) => {
+                    saved = saved.with_fewer_addresses()
+                }
+                result => return result,
             }
-            result => result,
         }
     }
 
@@ -166,12 +167,7 @@ impl Networks {
         if !id_or_name.is_empty() {
             return provider.network(project, id_or_name).await;
         }
-        let mut candidates = provider.visible_networks(project).await?;
-        candidates.retain(|network| network.shared || !network.external || network.project_id == project);
-        let is_default = |network: &Network| network.name == "default" && network.project_id == project;
-        if candidates.iter().any(is_default) {
-            candidates.retain(is_default);
-        }
+        let mut candidates = self.default_candidates(project).await?;
         if candidates.iter().all(|network| network.external && !network.shared)
             && let Some(created) = provider.ensure_default_network(project).await?
         {
@@ -187,6 +183,27 @@ impl Networks {
                 "the project has no network; create one, or create the instance without an interface",
             )),
         }
+    }
+
+    /// Returns the project's default network, or else all that an instance could be in.
+    async fn default_candidates(&self, project: &str) -> Result<Vec<Network>, Status> {
+        let mut candidates = self.provider().visible_networks(project).await?;
+        candidates.retain(|network| network.shared || !network.external || network.project_id == project);
+        let is_default = |network: &Network| network.name == "default" && network.project_id == project;
+        if candidates.iter().any(is_default) {
+            candidates.retain(is_default);
+        }
+        Ok(candidates)
+    }
+
+    /// Whether an interface without a network would get one.
+    pub(super) async fn has_default_network(&self, project: &str) -> Result<bool, Status> {
+        let candidates = self.default_candidates(project).await?;
+        if candidates.len() == 1 || candidates.iter().any(|network| !network.external || network.shared) {
+            return Ok(candidates.len() == 1);
+        }
+        let defaults = HostsClient::new(self.channel.clone()).get_defaults(GetDefaultsRequest {}).await;
+        Ok(self.map_response(defaults)?.default_networks)
     }
 
     pub(super) async fn get_network(&self, project: &str, id_or_name: &str) -> Result<Network, Status> {

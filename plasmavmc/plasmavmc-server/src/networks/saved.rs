@@ -1,9 +1,11 @@
 //! The ports of an instance in its backup, from which a restore recreates its addresses.
 
 use plasmavmc_proto::v1::InterfaceSpec;
-use prismnet_proto::v1::{AllowedAddress, AllowedAddresses, FixedIpSpec, FixedIpSpecs, PortSpec, Texts};
+use prismnet_proto::v1::{
+    AllowedAddress, AllowedAddresses, FixedIpSpec, FixedIpSpecs, Notes, PortSpec, Tags, Texts,
+};
 use serde::{Deserialize, Serialize};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{FROM_LAN, Networks};
 use crate::metadata::records::NicRecord;
@@ -13,17 +15,32 @@ use crate::metadata::records::NicRecord;
 #[serde(default)]
 pub(crate) struct SavedPort {
     pub(super) network: String,
-    network_name: String,
+    pub(super) network_name: String,
     /// The ID of a port that outlives the instance. Otherwise empty.
     pub(super) port: String,
     /// Empty if the addresses are not to be restored.
     pub(crate) mac: String,
     pub(crate) addresses: Vec<String>,
     /// `None` if PrismNET did not answer.
-    security_groups: Option<Vec<String>>,
+    pub(super) security_groups: Option<Vec<String>>,
     /// Pairs of an address range and a MAC address.
     allowed_addresses: Vec<(String, String)>,
     has_no_port_security: bool,
+    description: String,
+    tags: Vec<String>,
+    is_disabled: bool,
+    bandwidth_mbps: u32,
+    /// `None` gives the port the instance's host name.
+    dns_name: Option<String>,
+    /// Whether it had forwards or served DHCP, which only an operator can set.
+    pub(super) has_operator_settings: bool,
+    pub(super) floating_ips: Vec<String>,
+    /// Only the MAC address is to be restored.
+    #[serde(skip)]
+    gets_new_ips: bool,
+    /// The guest's configuration needs the MAC address, so it is restored in any network.
+    #[serde(skip)]
+    is_mac_needed: bool,
 }
 
 impl SavedPort {
@@ -31,9 +48,45 @@ impl SavedPort {
         Self { port: String::new(), mac: String::new(), addresses: Vec::new(), ..self }
     }
 
+    /// Drops what only the original instance may have.
+    pub(crate) fn for_copy(self) -> Self {
+        Self { dns_name: None, floating_ips: Vec::new(), ..self }
+    }
+
+    pub(crate) fn for_original(self) -> Self {
+        Self { is_mac_needed: true, ..self }
+    }
+
+    /// Keeps only the name of the network, which the other project may have too.
+    pub(crate) fn for_other_project(self) -> Self {
+        Self { network_name: self.network_name, ..Self::default() }
+    }
+
+    /// Returns the settings that apply in a network. Empty selects the project's default.
+    pub(crate) fn for_network(&self, network: &str) -> Self {
+        if self.network == network {
+            return self.clone();
+        }
+        let mac = if self.is_mac_needed { self.mac.clone() } else { String::new() };
+        Self {
+            network: network.to_owned(),
+            mac,
+            gets_new_ips: true,
+            is_mac_needed: self.is_mac_needed,
+            ..Self::default()
+        }
+    }
+
+    /// Gives up the IP addresses, and next the MAC address.
+    pub(super) fn with_fewer_addresses(self) -> Self {
+        if self.gets_new_ips { self.without_addresses() } else { Self { gets_new_ips: true, ..self } }
+    }
+
     /// Drops the settings that a launch cannot request. They may have been an operator's exception.
     pub(crate) fn unprivileged(self) -> Self {
-        Self { allowed_addresses: Vec::new(), has_no_port_security: false, ..self }
+        let has_operator_settings =
+            self.has_operator_settings || self.has_no_port_security || !self.allowed_addresses.is_empty();
+        Self { allowed_addresses: Vec::new(), has_no_port_security: false, has_operator_settings, ..self }
     }
 
     pub(crate) fn interface(&self) -> InterfaceSpec {
@@ -54,10 +107,14 @@ impl SavedPort {
 
     /// Fills in the settings that `spec` leaves open.
     pub(super) fn complete(&self, spec: &mut PortSpec) {
-        if !self.mac.is_empty() && spec.mac_address.is_none() && spec.fixed_ips.is_none() {
-            let fixed_ip = |address: &String| FixedIpSpec { address: address.clone(), ..Default::default() };
+        if !self.mac.is_empty() && spec.mac_address.is_none() {
             spec.mac_address = Some(self.mac.clone());
-            spec.fixed_ips = Some(FixedIpSpecs { fixed_ips: self.addresses.iter().map(fixed_ip).collect() });
+            if spec.fixed_ips.is_none() && !self.gets_new_ips {
+                let fixed_ip =
+                    |address: &String| FixedIpSpec { address: address.clone(), ..Default::default() };
+                let fixed_ips = self.addresses.iter().map(fixed_ip).collect();
+                spec.fixed_ips = Some(FixedIpSpecs { fixed_ips });
+            }
         }
         if spec.security_groups.is_none() {
             spec.security_groups = self.security_groups.clone().map(|texts| Texts { texts });
@@ -68,6 +125,15 @@ impl SavedPort {
             spec.allowed_addresses = Some(AllowedAddresses { addresses: addresses.collect() });
         }
         spec.port_security_enabled = self.has_no_port_security.then_some(false);
+        spec.admin_state_up = self.is_disabled.then_some(false);
+        spec.description = Some(self.description.clone()).filter(|text| !text.is_empty());
+        spec.bandwidth_mbps = Some(self.bandwidth_mbps).filter(|limit| *limit > 0);
+        if self.dns_name.is_some() {
+            spec.dns_name.clone_from(&self.dns_name);
+        }
+        if !self.tags.is_empty() {
+            spec.notes = Some(Notes { tags: Some(Tags { tags: self.tags.clone() }), others: Vec::new() });
+        }
     }
 }
 
@@ -111,49 +177,15 @@ impl Networks {
         }
         saved.security_groups = Some(port.security_group_ids);
         saved.has_no_port_security = !port.port_security_enabled;
+        saved.description = port.description;
+        saved.tags = port.notes.and_then(|notes| notes.tags).unwrap_or_default().tags;
+        saved.is_disabled = !port.admin_state_up;
+        saved.bandwidth_mbps = port.bandwidth_mbps;
+        saved.dns_name = Some(port.dns_name);
+        saved.has_operator_settings = port.dhcp_server || !port.forwards.is_empty();
         saved.network_name = self.get_network(project, &saved.network).await?.name;
+        let floating_ips = self.list_floating_ips(project).await?.into_iter();
+        saved.floating_ips = floating_ips.filter(|ip| ip.port_id == port.id).map(|ip| ip.address).collect();
         Ok(())
-    }
-
-    /// Adapts saved ports to the project's current networks and security groups, and notes each difference.
-    pub(crate) async fn restorable_ports(
-        &self,
-        project: &str,
-        saved: &[SavedPort],
-        notes: &mut Vec<String>,
-    ) -> Result<Vec<SavedPort>, Status> {
-        let mut ports = Vec::new();
-        for mut port in saved.iter().cloned() {
-            let name = &port.network_name;
-            let Some(network) = self.current_network(project, &port).await? else {
-                notes.push(format!("it has no interface in network {name:?}, which no longer exists"));
-                continue;
-            };
-            port.network = network;
-            if let Some(groups) = &mut port.security_groups {
-                let current = self.security_groups(project).await?;
-                for group in groups.extract_if(.., |id| current.iter().all(|group| group.id != *id)) {
-                    notes.push(format!("it is not in security group {group}, which no longer exists"));
-                }
-            } else {
-                notes.push("it is in the default security group, as the backup lacks its own".to_owned());
-            }
-            ports.push(port);
-        }
-        Ok(ports)
-    }
-
-    /// Returns the ID of a port's network, or of a newer one with the same name.
-    async fn current_network(&self, project: &str, port: &SavedPort) -> Result<Option<String>, Status> {
-        for id_or_name in [&port.network, &port.network_name] {
-            if id_or_name.is_empty() {
-                continue;
-            }
-            match self.get_network(project, id_or_name).await {
-                Err(status) if status.code() == Code::NotFound => {}
-                result => return Ok(Some(result?.id)),
-            }
-        }
-        Ok(None)
     }
 }

@@ -55,6 +55,17 @@ impl Reconciler {
     }
 }
 
+/// Describes an instance without its ports and its project file.
+pub(super) fn describe_records(instance: &Instance) -> Description {
+    Description {
+        project: instance.project().to_owned(),
+        instance: Some(instance.record().clone()),
+        boots_kernel: kernel_image(instance).is_some(),
+        volumes: attached_volumes(instance),
+        ..Description::default()
+    }
+}
+
 impl DiskReader<'_> {
     async fn read_instance(&self, instance: &Instance) -> Result<Description, Status> {
         let services = &self.reconciler.services;
@@ -157,13 +168,7 @@ impl DiskReader<'_> {
     async fn describe(&self, instance: &Instance) -> Description {
         let networks = &self.reconciler.services.networks;
         let ports = networks.save_ports(instance.project(), &instance.record().nics).await;
-        Description {
-            project: instance.project().to_owned(),
-            instance: Some(instance.record().clone()),
-            boots_kernel: kernel_image(instance).is_some(),
-            volumes: attached_volumes(instance),
-            ports,
-        }
+        Description { ports, ..describe_records(instance) }
     }
 
     fn header(&self, volume: Uuid, record: &VolumeRecord, size_bytes: u64) -> io::Result<ArchivedDisk> {

@@ -55,7 +55,7 @@ impl Files {
             Err(_unreadable) => true,
         };
         if may_contain_any {
-            let orphan = restored_volume_id(id, 0);
+            let orphan = restored_volume_id(id);
             self.volumes.rename(id, orphan)?;
             tracing::warn!(volume = %id, %orphan, "kept a file with lost snapshots; see `photon vm orphan list`");
         }

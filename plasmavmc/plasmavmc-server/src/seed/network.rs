@@ -86,7 +86,7 @@ impl Port {
 }
 
 /// Returns whether `address` is a SLAAC address with the EUI-64 identifier of `mac` (RFC 4291, appendix A).
-fn is_slaac(address: Ipv6Addr, mac: &str) -> bool {
+pub(crate) fn is_slaac(address: Ipv6Addr, mac: &str) -> bool {
     let mac: Vec<_> = mac.split(':').filter_map(|byte| u8::from_str_radix(byte, 16).ok()).collect();
     let [a, b, c, d, e, f] = mac[..] else { return false };
     address.octets().ends_with(&[a ^ 2, b, c, 0xff, 0xfe, d, e, f])

@@ -3,8 +3,8 @@
 use plasmavmc_proto::v1::{CreateInstanceRequest, CreateVolumeRequest, Firmware, ImportDisk, ImportSpec};
 use uuid::Uuid;
 
-use super::{DISKS_MAX, InvalidField, new_volume, validate_host_name};
-use crate::{hardware::UEFI_VARIABLES_BYTES, metadata::records::VolumeRecord};
+use super::{DISKS_MAX, InvalidField, new_volume, quoted, validate_host_name};
+use crate::{backups::restored_volume_id, hardware::UEFI_VARIABLES_BYTES, metadata::records::VolumeRecord};
 
 /// Stands in for the size of an image until that is known.
 const PLACEHOLDER_BYTES: u64 = 512;
@@ -15,6 +15,8 @@ pub(crate) struct ImportedVolume {
     pub(crate) id: Uuid,
     pub(crate) record: VolumeRecord,
     pub(crate) is_uefi_variables: bool,
+    /// Whether the data comes from another volume.
+    pub(crate) is_copy: bool,
 }
 
 /// Returns the volumes that an import creates: at least one, and one for each disk.
@@ -51,7 +53,13 @@ fn imported_volume(
     request.size_bytes =
         if disk.is_image && disk.size_bytes == 0 { PLACEHOLDER_BYTES } else { disk.size_bytes };
     let record = new_volume(&request, None)?;
-    Ok(ImportedVolume { id: Uuid::now_v7(), record, is_uefi_variables: disk.is_uefi_variables })
+    let invalid_source = |_error| InvalidField::new("volume_id", quoted(&disk.volume_id), "a volume's ID");
+    let id = match disk.volume_id.as_str() {
+        "" => Uuid::now_v7(),
+        source => restored_volume_id(source.parse().map_err(invalid_source)?),
+    };
+    let is_copy = !disk.volume_id.is_empty();
+    Ok(ImportedVolume { id, record, is_uefi_variables: disk.is_uefi_variables, is_copy })
 }
 
 fn validate_instance(instance: &CreateInstanceRequest, disks: &[ImportDisk]) -> Result<(), InvalidField> {

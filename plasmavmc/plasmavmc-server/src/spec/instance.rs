@@ -22,6 +22,8 @@ pub(super) const MEMORY_MIB_MAX: u32 = 1 << 20;
 const MEMORY_MIB_DEFAULT: u32 = 1_024;
 /// Maximum number of disks, including the boot disk.
 pub(crate) const DISKS_MAX: usize = 16;
+/// The name of a public key that came with the request, and is no key pair.
+pub(crate) const LAUNCH_KEY: &str = "(launch)";
 const KEY_PAIRS_MAX: usize = 100;
 const USER_DATA_BYTES_MAX: usize = 64 << 10;
 const TOKEN_BYTES_MAX: usize = 64;
@@ -54,9 +56,10 @@ pub(crate) fn new_instance(
             host_name: name.clone(),
             keys: match request.public_key.as_str() {
                 "" => BTreeMap::new(),
-                key => [("(launch)".to_owned(), normalize_public_key(key)?)].into(),
+                key => [(LAUNCH_KEY.to_owned(), normalize_public_key(key)?)].into(),
             },
             user_data: encode_user_data(&request.user_data)?,
+            ..FirstBootRecord::default()
         },
         name,
         power: if request.stays_off { Power::Off } else { Power::Running },
@@ -64,13 +67,17 @@ pub(crate) fn new_instance(
         recovers: request.recovers,
         // A new instance can be leased at once, because no unleased guest of it can be running.
         is_leased: request.recovers,
-        lifecycle: merge_lifecycle(
-            [request.shutdown_timeout_s, request.start_order, request.start_delay_s],
-            request.deletion_protection,
-            Lifecycle::default(),
-        )?,
+        lifecycle: requested_lifecycle(request, Lifecycle::default())?,
         ..blank()
     })
+}
+
+pub(crate) fn requested_lifecycle(
+    request: &CreateInstanceRequest,
+    defaults: Lifecycle,
+) -> Result<Lifecycle, InvalidField> {
+    let times = [request.shutdown_timeout_s, request.start_order, request.start_delay_s];
+    merge_lifecycle(times, request.deletion_protection, defaults)
 }
 
 /// Returns a record with empty or default values.

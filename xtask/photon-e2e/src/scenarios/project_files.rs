@@ -31,6 +31,10 @@ pub(super) async fn restored_resources_match_their_random_file(run: Run) -> Resu
     run_script(run.dir.clone(), "project_files/restores.sh", vec![("SEED", run.seed.to_string())]).await
 }
 
+pub(super) async fn restored_instance_is_the_same_and_copies_are_not(run: Run) -> Result<()> {
+    script(run, "project_files/instances.sh").await
+}
+
 pub(super) async fn deleted_project_is_restored_into_another(run: Run) -> Result<()> {
     script(run, "project_files/other_projects.sh").await
 }

@@ -97,13 +97,21 @@ pub(super) async fn opentofu_applies_plans_and_destroys_the_example(run: Run) ->
     with_small_guest(run, "systems/opentofu.sh").await
 }
 
-pub(super) async fn debian_boots_by_bios_and_uefi_and_as_a_clone(run: Run) -> Result<()> {
+async fn with_debian(run: Run, path: &'static str) -> Result<()> {
     let build_script = concat!(env!("CARGO_MANIFEST_DIR"), "/src/scenarios/systems/make_debian.sh");
     let debian = cached_dir("debian-trixie-guest", |dir| {
         run_in_dir(dir, Command::new("bash").arg(build_script)).map(drop)
     })?;
     symlink(debian.join("debian.qcow2"), run.dir.join("debian.qcow2"))?;
-    script(run, "systems/debian.sh").await
+    script(run, path).await
+}
+
+pub(super) async fn debian_boots_by_bios_and_uefi_and_as_a_clone(run: Run) -> Result<()> {
+    with_debian(run, "systems/debian.sh").await
+}
+
+pub(super) async fn debian_keeps_its_password_and_data_when_restored_or_copied(run: Run) -> Result<()> {
+    with_debian(run, "systems/debian_restores.sh").await
 }
 
 pub(super) async fn ova_and_vma_import_and_boot(run: Run) -> Result<()> {

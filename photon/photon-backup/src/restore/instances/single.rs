@@ -1,12 +1,17 @@
 //! Restores one instance or detached volume into a running cloud.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use photon_client::reporter::Reporter;
+use photon_records::declarations::Mark;
 use photon_runtime::{
     operator::{NonInteractive, confirm},
     output::remark,
 };
 use plasmavmc_proto::v1::{RestoreOutcome, RestoreSpec};
+use plasmavmc_records::layout;
+use serde_json::Value;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
@@ -25,6 +30,7 @@ use crate::{
     restore::{
         Cloud, Selection, Source, Unsuitable,
         destination::{Destination, Identity},
+        differences,
     },
     vm,
 };
@@ -44,21 +50,23 @@ pub(crate) async fn restore_one(
             return Err(Unsuitable::because(error));
         }
     }
-    let Destination { project, name, identity } =
-        Destination::find(cloud, selection, &manifest.project, &manifest.name).await?;
-    ensure!(
-        identity != Identity::Foreign,
-        Misuse("an instance or volume can be restored only into its own project".to_owned())
-    );
-    let mut spec = upload::new_spec(&id, &manifest.disks)?;
-    spec.description = manifest.description.to_string();
-    spec.new_name = if selection.new_name.is_some() { name } else { String::new() };
+    let destination = Destination::find(cloud, selection, &manifest.project, &manifest.name).await?;
+    let mut spec = new_spec(source, &id, &manifest, &destination).await?;
     let nodes = Nodes::read(cloud.stores).await?;
-    let RestoreOutcome { node, replaces, notes, .. } =
-        check(&nodes, &spec).await.with_context(|| format!("{subject} cannot be restored"))?;
-    for note in &notes {
-        remark(&format!("Warning: {note}."));
-    }
+    let plan = check(&nodes, &spec).await.with_context(|| format!("{subject} cannot be restored"))?;
+    let RestoreOutcome { node, replaces, .. } = plan.clone();
+    ensure!(
+        spec.project_id.is_empty() || plan.project_id == spec.project_id,
+        Status::failed_precondition("a restore into another project needs all nodes to be upgraded")
+    );
+    ensure!(
+        !replaces || selection.new_name.is_none(),
+        Status::already_exists(format!("{subject} exists; choose another name for --as"))
+    );
+    let mut notes = plan.notes;
+    notes.extend(revoked_keys(cloud, &plan.access_keys).await?);
+    print_notes(&notes);
+    destination.warn_about_secrets("disks");
     let action = if replaces {
         format!("This powers off {subject}, and replaces its disks. Their newer data and snapshots are lost.")
     } else {
@@ -69,7 +77,8 @@ pub(crate) async fn restore_one(
         return Ok(Vec::new());
     }
     if replaces {
-        let question = format!("[project {}] To keep the instance as it is, use --as.", project.name);
+        let question =
+            format!("[project {}] To keep the instance as it is, use --as.", destination.project.name);
         confirm(&question, selection.yes, NonInteractive::Refused)?;
     }
     spec.may_replace = replaces;
@@ -77,9 +86,9 @@ pub(crate) async fn restore_one(
         Ok(outcome) => outcome,
         Err(error) => bail!("the restore of {subject} has failed: {}", nodes.explain(&node, &error)),
     };
-    for note in outcome.notes.iter().filter(|note| !notes.contains(note)) {
-        remark(&format!("Warning: {note}."));
-    }
+    let mut later_notes = outcome.notes;
+    later_notes.retain(|note| !notes.contains(note));
+    print_notes(&later_notes);
     if let Some(operation) = outcome.operation {
         let mut context = cloud.context()?;
         context.plasmavmc_endpoint = nodes.urls.get(&node).cloned();
@@ -88,6 +97,63 @@ pub(crate) async fn restore_one(
         result.context("the instance was restored, but is not running")?;
     }
     Ok(Vec::new())
+}
+
+async fn new_spec(
+    source: &Source<'_>,
+    id: &str,
+    manifest: &Manifest,
+    destination: &Destination,
+) -> Result<RestoreSpec> {
+    let mut spec = upload::new_spec(id, &manifest.disks)?;
+    let mut description = manifest.description.clone();
+    ensure!(description.is_object(), "the backup's description of {id} is damaged");
+    if destination.identity == Identity::Same {
+        description["declared"] = marks(source, id, manifest).await?;
+    } else {
+        spec.new_name.clone_from(&destination.name);
+        // An older node would run it in the copy.
+        if let Some(user_data) = description.pointer_mut("/instance/first_boot/user_data") {
+            *user_data = "".into();
+        }
+    }
+    if destination.identity == Identity::Foreign {
+        spec.project_id.clone_from(&destination.project.id);
+    }
+    spec.description = description.to_string();
+    Ok(spec)
+}
+
+/// Returns the project files of the resource and its volumes, by their IDs.
+async fn marks(source: &Source<'_>, id: &str, manifest: &Manifest) -> Result<Value> {
+    let volumes = manifest.disks.iter().map(|disk| (layout::VOLUMES, disk.volume.as_str()));
+    let mut marks = BTreeMap::new();
+    for (prefix, id) in volumes.chain([(layout::INSTANCES, id)]) {
+        let key = format!("{prefix}{}/{id}", manifest.project);
+        let found = source.records.scan(&key, |record| Ok(Mark::of(record)?)).await?;
+        marks.extend(found.into_values().map(|mark| (id, mark)));
+    }
+    Ok(serde_json::to_value(marks)?)
+}
+
+async fn revoked_keys(cloud: &Cloud<'_>, ids: &[String]) -> Result<Vec<String>> {
+    let mut notes = Vec::new();
+    for id in ids {
+        let key = lightningstor_records::keys::access_key(id);
+        if cloud.stores.scan(&key, |_record| Ok(Some(()))).await?.is_empty() {
+            notes.push(format!("access key {id}, which is in its user data, has been revoked"));
+        }
+    }
+    Ok(notes)
+}
+
+fn print_notes(notes: &[String]) {
+    if !notes.is_empty() {
+        remark(differences::HEADING);
+    }
+    for note in notes {
+        remark(&format!("  {note}"));
+    }
 }
 
 /// Finds a resource in the backup by its name or ID.

@@ -3,12 +3,10 @@
 use anyhow::{Context as _, Result};
 use flaredb_client::{Error, RdbClient};
 use flaredb_proto::v1::{DeclaredNamespace, NamespaceChange, ProjectNamespace};
+use photon_records::restores::{Field, setting};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    backup::scope::Gap,
-    restore::differences::{self, Field, setting},
-};
+use crate::{backup::scope::Gap, restore::differences};
 
 const FIELDS: &[Field] =
     &[setting("bytes_max", "the size"), setting("file", "the project file that owns it")];
@@ -61,6 +59,6 @@ mod tests {
 
     #[test]
     fn every_field_is_restored_or_listed() {
-        assert_eq!(differences::uncovered::<Settings>(FIELDS), [""; 0]);
+        assert_eq!(photon_records::restores::uncovered::<Settings>(FIELDS), Some(Vec::new()));
     }
 }

@@ -7,13 +7,14 @@ use lightningstor_records::{
     records::{AccessKeyRecord, Account, BucketRecord},
 };
 use metadata_store::{MetadataStore, Record};
+use photon_records::restores::{Field, derived, setting};
 use serde_json::Value;
 
 use crate::{
     backup::{objects::records, scope::Gap, stores::Stores},
     restore::{
         destination::{Destination, Identity},
-        differences::{self, Field, derived, setting},
+        differences,
         records::{Stored, last_segment},
     },
 };
@@ -198,7 +199,7 @@ mod tests {
 
     #[test]
     fn every_field_is_restored_or_listed() {
-        assert_eq!(differences::uncovered::<BucketRecord>(FIELDS), [""; 0]);
+        assert_eq!(photon_records::restores::uncovered::<BucketRecord>(FIELDS), Some(Vec::new()));
     }
 
     #[test]

@@ -9,11 +9,11 @@ use plasmavmc_proto::v1::{RestoreOutcome, RestoreSpec};
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{Api, Messages, NewDisk, StagedDisks, parse_id, unknown_disk};
+use super::{Api, Caller, Messages, NewDisk, StagedDisks, parse_id, unknown_disk};
 use crate::{
     api::failure::may_have_happened,
-    backups::{Description, restored_volume_id},
-    editor::{Author, EditError, Editor, RestoreArchived},
+    backups::{Description, access_keys, restored_volume_id},
+    editor::{Author, EditError, Editor, RestoreArchived, Restored},
     metadata::{cleanups::Cleanup, keys::Kind, records::VolumeRecord},
     networks::SavedPort,
     spec::ImportedVolume,
@@ -31,31 +31,56 @@ impl Api {
     /// Checks a restore onto `node`, or onto any node if that is empty.
     pub(super) async fn plan_restore(
         &self,
-        author: &Author,
+        caller: &Caller,
         spec: &RestoreSpec,
         node: &str,
     ) -> Result<Box<RestorePlan>, Status> {
         let saved: Description =
             serde_json::from_str(&spec.description).map_err(|error| invalid_field("description", error))?;
-        let project = saved.project.clone();
         let is_copy = !spec.new_name.is_empty();
-        let id = if is_copy { Uuid::now_v7() } else { parse_id(&spec.id)? };
-        let exists = self.editor.owning_project(id).await.map_err(EditError::from)?.is_some();
-        let replaces = exists && saved.instance.is_some();
+        let project = match spec.project_id.as_str() {
+            "" => saved.project.clone(),
+            _ if !is_copy => {
+                return Err(invalid_field("project_id", "only a copy can be in another project"));
+            }
+            id => self.projects.resolve(caller, id).await?,
+        };
+        let author = &caller.author();
+        let saved_id = parse_id(&spec.id)?;
+        let existing = match saved.instance.as_ref().filter(|_| !is_copy) {
+            Some(instance) => self.instance_to_replace(&project, saved_id, &instance.name).await?,
+            None => None,
+        };
+        let replaces = existing.is_some();
         let mut notes = Vec::new();
         let mut ports = Vec::new();
-        if !replaces {
+        let mut taken_macs = BTreeSet::new();
+        if replaces {
+            taken_macs = self.networks.taken_macs(&project, &saved.ports).await?;
+        } else if project != saved.project {
+            ports = self.networks.ports_in_other_project(&project, &saved.ports, &mut notes).await?;
+        } else {
             ports = self.networks.restorable_ports(&project, &saved.ports, &mut notes).await?;
         }
         if is_copy {
-            ports = ports.into_iter().map(SavedPort::without_addresses).collect();
+            ports = ports.into_iter().map(|port| port.for_copy().without_addresses()).collect();
         }
+        if existing.is_some_and(|id| id != saved_id) {
+            notes.push("it keeps the ID of the newer instance that has its name".to_owned());
+        }
+        let instance = saved.instance.as_ref().filter(|_| project == saved.project);
+        if let Some(instance) = instance {
+            notes.extend(self.editor.deleted_keys(&project, instance).await?);
+        }
+        let access_keys = instance.filter(|_| !is_copy).map(access_keys).unwrap_or_default();
         let mut change = RestoreArchived {
-            id,
+            id: existing.unwrap_or_else(|| if is_copy { Uuid::now_v7() } else { saved_id }),
+            saved_id,
             volumes: new_volumes(&saved, spec, node)?,
             saved,
             new_name: spec.new_name.clone(),
             nics: Vec::new(),
+            taken_macs,
             node: node.to_owned(),
             replaces,
         };
@@ -67,17 +92,36 @@ impl Api {
             change.volumes.values_mut().for_each(|volume| volume.record.pool.clear());
             result = self.editor.dry_run(&project, author, &change).await;
         }
-        let outcome = RestoreOutcome { node: result?, replaces, notes, operation: None };
+        let Restored { node, notes: differences } = result?;
+        notes.extend(differences);
+        let outcome =
+            RestoreOutcome { node, replaces, notes, operation: None, project_id: project, access_keys };
         Ok(Box::new(RestorePlan { change, ports, outcome }))
+    }
+
+    /// Returns the saved instance if it exists, or else the one that has its name.
+    async fn instance_to_replace(
+        &self,
+        project: &str,
+        id: Uuid,
+        name: &str,
+    ) -> Result<Option<Uuid>, EditError> {
+        if self.editor.owning_project(id).await?.is_some() {
+            return Ok(Some(id));
+        }
+        match self.editor.resolve_id(Kind::Instance, project, name).await {
+            Err(EditError::Missing { .. }) => Ok(None),
+            result => result.map(Some),
+        }
     }
 
     pub(super) async fn restore_described(
         &self,
-        author: Author,
+        caller: &Caller,
         spec: RestoreSpec,
         messages: Messages,
     ) -> Result<RestoreOutcome, Status> {
-        let plan = self.plan_restore(&author, &spec, self.local_node()?.node_name()).boxed().await?;
+        let plan = self.plan_restore(caller, &spec, self.local_node()?.node_name()).boxed().await?;
         if plan.change.replaces && !spec.may_replace {
             return Err(Status::already_exists("the instance exists"));
         }
@@ -89,7 +133,7 @@ impl Api {
             }
         }
         let staged = self.stage_disks(disks, messages).await?;
-        let completion = self.clone().complete_restore(author, plan, staged);
+        let completion = self.clone().complete_restore(caller.author(), plan, staged);
         self.detached.run("restore completion", completion.boxed()).await
     }
 
@@ -99,7 +143,7 @@ impl Api {
         mut plan: Box<RestorePlan>,
         staged: StagedDisks,
     ) -> Result<RestoreOutcome, Status> {
-        let project = plan.change.saved.project.clone();
+        let project = plan.outcome.project_id.clone();
         let id = plan.change.id;
         let has_ports = !plan.ports.is_empty();
         let restore = async |editor: Editor| {
@@ -122,6 +166,7 @@ impl Api {
         } else {
             restore(self.editor.clone()).await?;
         }
+        self.networks.finish_ports(&project, &plan.ports, &plan.change.nics, &mut plan.outcome.notes).await;
         if plan.change.saved.instance.is_some() {
             let stored = self.editor.get(Kind::Instance, &project, id).await?;
             plan.outcome.operation = Some(self.operation_response(stored).await?.into_inner());
@@ -133,16 +178,7 @@ impl Api {
         let RestorePlan { change, ports, outcome } = plan;
         let Some(saved) = change.saved.instance.as_ref().filter(|_| !ports.is_empty()) else { return Ok(()) };
         let name = if change.new_name.is_empty() { &saved.first_boot.host_name } else { &change.new_name };
-        change.nics =
-            self.networks.recreate_ports(&change.saved.project, change.id, name, &[], ports).await?;
-        for (port, nic) in ports.iter().zip(&change.nics) {
-            if !port.mac.is_empty() && port.mac != nic.mac {
-                let addresses = port.addresses.join(", ");
-                outcome
-                    .notes
-                    .push(format!("it has new addresses, as {addresses} or {} is unavailable", port.mac));
-            }
-        }
+        change.nics = self.networks.recreate_ports(&outcome.project_id, change.id, name, &[], ports).await?;
         Ok(())
     }
 
@@ -170,16 +206,20 @@ fn new_volumes(
     for disk in &spec.disks {
         let original = parse_id(&disk.volume)?;
         let record = saved.volumes.get(&original).ok_or_else(|| unknown_disk(&disk.volume))?.clone();
-        let mut record =
-            VolumeRecord { machine: None, twin: None, copies: BTreeSet::new(), instance: None, ..record };
+        let mut record = VolumeRecord {
+            machine: None,
+            instance: None,
+            former_replicas: BTreeSet::new(),
+            ..record.with_empty_replica(None)
+        };
         if disk.size_bytes > 0 {
             record.machine = Some(node.to_owned());
             record.size_bytes = record.size_bytes.max(disk.size_bytes);
             record.image = None;
             record.backup = None;
         }
-        let id = restored_volume_id(original, volumes.len());
-        volumes.insert(original, ImportedVolume { id, record, is_uefi_variables: false });
+        let id = restored_volume_id(original);
+        volumes.insert(original, ImportedVolume { id, record, is_uefi_variables: false, is_copy: true });
     }
     Ok(volumes)
 }

@@ -26,7 +26,8 @@ impl InstanceLocation {
         let record = instance.record();
         let ec2_id = |kind, id: Uuid| ids::to_ec2(kind, &id.to_string());
         Ec2Guest {
-            instance_id: ec2_id(ids::INSTANCE, instance.id),
+            // Under another ID, a guest that reads only this service would run its user data again.
+            instance_id: ec2_id(ids::INSTANCE, record.first_boot.id_in_guest(instance.id)),
             reservation_id: ec2_id(ids::RESERVATION, instance.id),
             image_id: record.image.map(|image| ec2_id(ids::IMAGE, image)).unwrap_or_default(),
             instance_type: types::name(record.cpus, record.memory_mib),

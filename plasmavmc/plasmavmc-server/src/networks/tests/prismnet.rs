@@ -114,6 +114,7 @@ impl ports_server::Ports for FakePrismNet {
             return Err(Status::already_exists("the project already has such a port"));
         }
         let port = Port {
+            mac_address: spec.mac_address.unwrap_or_default(),
             id: Uuid::now_v7().to_string(),
             project_id: project,
             network_id: network.id,

@@ -14,13 +14,14 @@ use tonic::Status;
 use uuid::Uuid;
 
 use crate::{
-    backups::{Chunk, DiskIndex, FORMAT, LOCAL, Manifest, ManifestDisk, Repository, Uploader},
+    backups::{Chunk, DiskIndex, FORMAT, LOCAL, Manifest, ManifestDisk, Repository, Settings, Uploader},
     editor::EditError,
     hypervisor::{BackupSeries, BackupView, HypervisorError},
     metadata::{keys, records::DiskRecord},
+    plan::Instance,
     progress::Progress,
     quota::Quota,
-    reconciler::{Reconciler, transfers::TemporarySnapshot},
+    reconciler::{Reconciler, archives::describe_records, transfers::TemporarySnapshot},
     volumes::NbdDisk,
 };
 
@@ -149,7 +150,15 @@ impl BackupWriter<'_> {
             created_unix_ms,
             sequence: 0,
             ports,
+            settings: Some(Box::new(self.settings(&snapshot.instance).await?)),
         })
+    }
+
+    async fn settings(&self, instance: &Instance) -> Result<Settings, Status> {
+        let services = &self.reconciler.services;
+        let mut description = describe_records(instance);
+        description.declared = services.editor.marks(self.instance, &description).await?;
+        Ok(Settings::seal(self.instance, description, services.backups.sealing_keys().ok().as_ref()))
     }
 
     /// Returns the source of a volume's data, and its size.

@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::{Step, kernel_image};
 use crate::{
-    metadata::records::InstanceRecord,
+    metadata::records::{InstanceRecord, NicRecord},
     plan::Instance,
     reconciler::{observed::ObservedState, run::Run},
 };
@@ -21,8 +21,9 @@ pub(super) fn preparation_steps(instance: &Instance, observed: &ObservedState) -
     let record = instance.record();
     let mut steps = disk_steps(instance, observed);
     steps.extend(kernel_image(instance).filter(|_id| observed.kernel.is_none()).map(Step::Kernel));
-    let ports = record.nics.iter().map(|nic| nic.port).filter(|id| !observed.nics.contains_key(id));
-    steps.extend(ports.map(Step::Port));
+    let is_plugged =
+        |nic: &NicRecord| observed.nics.get(&nic.port).is_some_and(|plugged| plugged.mac == nic.mac);
+    steps.extend(record.nics.iter().filter(|nic| !is_plugged(nic)).map(|nic| Step::Port(nic.port)));
     steps.extend(record.cd_images().find_map(|image| iso_step(Some(image), observed)));
     steps.extend(unplug_steps(record, observed));
     steps.extend(observed.seed.is_none().then_some(Step::Seed));

@@ -205,7 +205,7 @@ async fn hung_operation_is_abandoned() {
 }
 
 #[tokio::test]
-#[ignore = "needs qemu-img"]
+#[ignore = "needs qemu-img, qemu-io"]
 async fn report_shows_a_failed_write_and_a_lost_file() {
     let (dir, _, _) = setup();
     let volumes = start(dir.path(), "a", &dir.path().join("mount"));

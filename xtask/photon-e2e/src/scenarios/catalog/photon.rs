@@ -31,6 +31,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Chainfire  45 project_files::project_files_work_on_chainfire "root ip curl jq nft openssl python3 ssh qemu-system-x86_64 qemu-img",
     Full Flaredb   400 project_files::random_projects_survive_export_and_apply "root ip curl jq nft openssl python3 ssh qemu-system-x86_64 qemu-img /usr/share/OVMF",
     Full Flaredb    60 project_files::member_of_a_deleted_instance_heals "root ip curl jq nft openssl python3 ssh qemu-system-x86_64 qemu-img",
+    Full Flaredb   120 project_files::restored_instance_is_the_same_and_copies_are_not "root ip curl jq nft openssl python3 ssh qemu-system-x86_64 qemu-img",
     Full Flaredb   100 project_files::deleted_project_is_restored_into_another "root ip curl jq nft openssl python3 ssh qemu-system-x86_64 qemu-img",
     Full Flaredb   260 project_files::restored_resources_match_their_random_file "root ip curl jq nft openssl python3 ssh qemu-system-x86_64 qemu-img /usr/share/OVMF",
     Full Flaredb   900 project_files::killed_apply_is_finished_by_a_repeat "root ip curl jq nft openssl python3 ssh qemu-system-x86_64 qemu-img",

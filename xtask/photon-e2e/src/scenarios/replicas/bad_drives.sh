@@ -64,23 +64,23 @@ echo 'A stopped instance takes snapshots in both copies, and leaves an unmounted
 photon vm stop writer --now
 photon vm snapshot create writer second
 snapshot_is_protected second
-count=$(stored "$(file_at $primary)")
-unmount_drive $primary
+count=$(stored "$(file_at "$primary")")
+unmount_drive "$primary"
 eventually of writer ".machine == \"$replica\" and .state == \"OFF\""
-pool_is $primary 'not( be)? mounted'
-mount_drive $primary
+pool_is "$primary" 'not( be)? mounted'
+mount_drive "$primary"
 primary=$replica
 photon vm snapshot restore first
-(($(stored "$(file_at $primary)") < count))
+(($(stored "$(file_at "$primary")") < count))
 photon vm snapshot restore second
-(($(stored "$(file_at $primary)") == count))
+(($(stored "$(file_at "$primary")") == count))
 photon vm start writer
 eventually snapshot_is_protected second
 replica=$(photon -o json vm volume show "$volume" | jq -er '.copies[0]')
 
 echo 'While the other node cannot take the guest, it stays paused, and keeps its replica.' >&2
 photon vm node cordon "$replica"
-kill_drive $primary
+kill_drive "$primary"
 eventually prints "instance writer is paused: storage pool fast on $primary" doctor
 eventually refused "its only good copy is on $replica" photon node check "$replica"
 refused 'keeps its replica' photon vm move writer "$(third_node)"
