@@ -51,7 +51,7 @@ pub(crate) struct RestoreArchived {
 
 #[derive(Debug)]
 pub(crate) struct Restored {
-    /// The node of the disks.
+    /// The node of the disks. Empty for a volume without data.
     pub(crate) node: String,
     /// The differences from the backup.
     pub(crate) notes: Vec<String>,
@@ -88,7 +88,14 @@ impl RestoreArchived {
             let request = UpdateVolumeRequest { name: Some(self.new_name.clone()), ..Default::default() };
             volume.record = spec::update_volume(&request, volume.record)?;
         }
-        let (node, record) = ImportVolume { volume: &volume, node: &self.node }.decide(transaction).await?;
+        if let Some(image) = volume.record.image {
+            transaction.image(image).await?;
+        }
+        // A volume without data is on no node.
+        let (node, record) = match volume.record.machine {
+            Some(_) => ImportVolume { volume: &volume, node: &self.node }.decide(transaction).await?,
+            None => (String::new(), transaction.add_volume_as(volume.id, volume.record).await?.1),
+        };
         if !self.is_copy() {
             transaction.restore_volume_mark(&self.saved, (*saved_id, volume.id), &BTreeSet::new()).await?;
         }

@@ -23,7 +23,7 @@ pub(crate) struct Manifest {
     pub(crate) description: Value,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct SavedDisk {
     pub(crate) volume: String,
     pub(crate) name: String,

@@ -10,8 +10,8 @@ use photon_runtime::{
     output::remark,
 };
 use plasmavmc_proto::v1::{RestoreOutcome, RestoreSpec};
-use plasmavmc_records::layout;
-use serde_json::Value;
+use plasmavmc_records::{layout, records::VolumeRecord};
+use serde_json::{Value, json};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
@@ -20,7 +20,7 @@ use crate::{
     backup::{
         instances::{
             inventory::{Kind, Nodes},
-            manifest::Manifest,
+            manifest::{Manifest, SavedDisk},
         },
         repository::Reader,
         scope::Gap,
@@ -41,7 +41,7 @@ pub(crate) async fn restore_one(
     selection: &Selection,
 ) -> Result<Vec<Gap>> {
     let reader = source.reader.context("this backup has only metadata, and no disks")?;
-    let (kind, id, manifest) = find(reader, selection).await?;
+    let (kind, id, manifest) = find(source, reader, selection).await?;
     let subject = kind.subject(&manifest.name, &id);
     for disk in &manifest.disks {
         if let Some(damage) = reader.missing(&disk.dir).await?.first() {
@@ -157,13 +157,22 @@ fn print_notes(notes: &[String]) {
 }
 
 /// Finds a resource in the backup by its name or ID.
-async fn find(reader: &Reader, selection: &Selection) -> Result<(Kind, String, Manifest)> {
+async fn find(
+    source: &Source<'_>,
+    reader: &Reader,
+    selection: &Selection,
+) -> Result<(Kind, String, Manifest)> {
     let name = &selection.name;
-    let mut found: Option<(Kind, String, Manifest)> = None;
+    let mut resources = unused_volumes(source).await?;
     for (kind, id) in Manifest::list(reader).await? {
         let result = Manifest::read(reader, &kind.dir(&id)).await;
         let result = result.inspect_err(|error| remark(&format!("Warning: {error:#}")));
-        let Ok(Some(manifest)) = result else { continue };
+        if let Ok(Some(manifest)) = result {
+            resources.insert(id, (kind, manifest));
+        }
+    }
+    let mut found: Option<(Kind, String, Manifest)> = None;
+    for (id, (kind, manifest)) in resources {
         let is_in_project = selection.project.as_ref().is_none_or(|project| *project == manifest.project);
         if name.is_empty() || !is_in_project || (id != *name && manifest.name != *name) {
             continue;
@@ -179,7 +188,26 @@ async fn find(reader: &Reader, selection: &Selection) -> Result<(Kind, String, M
     found.ok_or_else(|| Unsuitable::because(absent))
 }
 
-/// Has the first node that answers check the restore.
+/// Describes the detached volumes that have never had data, of which a backup has only the records.
+async fn unused_volumes(source: &Source<'_>) -> Result<BTreeMap<String, (Kind, Manifest)>> {
+    let is_unused = |volume: &VolumeRecord| volume.machine.is_none() && volume.instance.is_none();
+    let records = source.records.scan(layout::VOLUMES, |record| Ok(Some(record.decode()?).filter(is_unused)));
+    let mut volumes = BTreeMap::new();
+    for (key, record) in records.await? {
+        let Some((project, id)) = key.trim_start_matches(layout::VOLUMES).split_once('/') else { continue };
+        let dir = format!("{}/{id}", Kind::Volume.dir(id));
+        let manifest = Manifest {
+            project: project.to_owned(),
+            disks: vec![SavedDisk { volume: id.to_owned(), dir, ..SavedDisk::default() }],
+            description: json!({ "project": project, "boots_kernel": false, "volumes": { id: record }, "ports": [] }),
+            name: record.name,
+        };
+        volumes.insert(id.to_owned(), (Kind::Volume, manifest));
+    }
+    Ok(volumes)
+}
+
+/// Has the first node that answers check the restore. That node also restores a volume without data.
 async fn check(nodes: &Nodes, spec: &RestoreSpec) -> Result<RestoreOutcome> {
     let mut reason = "no node runs instances".to_owned();
     for node in nodes.urls.keys() {
@@ -188,7 +216,13 @@ async fn check(nodes: &Nodes, spec: &RestoreSpec) -> Result<RestoreOutcome> {
             Ok(Err(status)) if matches!(status.code(), Code::Unavailable | Code::Unimplemented) => {
                 nodes.explain(node, &status.into())
             }
-            Ok(result) => return Ok(result?.into_inner()),
+            Ok(result) => {
+                let mut outcome = result?.into_inner();
+                if outcome.node.is_empty() {
+                    outcome.node.clone_from(node);
+                }
+                return Ok(outcome);
+            }
         };
     }
     bail!(Status::unavailable(reason))

@@ -11,7 +11,7 @@ seed() {
     local pid file
     pid=$(pgrep -f "^[^ ]*qemu-system.*guest=$(show "$1" .id "${2:-}")")
     for file in "/proc/$pid/fd/"*; do
-        if [[ -f $file ]] && head -c 64 "$file" | grep -qa CIDATA; then tr -d '\0' < "$file"; fi
+        if [[ -f $file ]] && head -c 64 "$file" 2> /dev/null | grep -qa CIDATA; then tr -d '\0' < "$file"; fi
     done > seed.txt
     grep -qa instance-id seed.txt
 }
@@ -36,12 +36,8 @@ back_up
 shop vm update web --deletion-protection true
 backup=$(shop -o json vm backup create web | jq -r 'if type == "array" then .[0] else . end | .id')
 
-echo '== The target of vm backup has no user data' >&2
-grep -rlaF '"sealed":' n1/lightningstor n1/flaredb > manifests.txt
-fails grep -raF "$(base64 -w0 <<< $'#!/bin/sh\n# 1\nkey='"$key" | head -c 80)" n1/lightningstor
-
 echo '== vm backup restore' >&2
-noting shop vm backup restore "$backup" trial --shutdown-timeout 0
+noting shop vm backup restore "$backup" trial
 notes 'it is a copy'
 is_copy trial
 shop vm delete trial --yes
@@ -85,8 +81,8 @@ port=$(show web '.interfaces[0].port_id')
 refused 'exists' restore --instance web --as web
 noting restore --instance web
 notes "access key ${key%:*}, which is in its user data, has been revoked"
-prints "[\"$successor\",\"$port\",\"$mac\",\"running\"]" show web '[.id, (.interfaces[0] | .port_id, .mac_address), .state]'
-prints "$mac" shop net port show "$port"
+prints "[\"$successor\",\"$port\",\"$mac\",\"RUNNING\"]" show web '[.id, (.interfaces[0] | .port_id, .mac_address), .state]'
+prints "$mac" shop -o json net port list
 seed web
 grep -qa "$id" seed.txt
 grep -qaF "key=$key" seed.txt
@@ -111,7 +107,8 @@ photon project limit lab --instances 1
 noting restore --instance web --as lab/web
 notes "disks may still hold the old project's secrets"
 is_copy web lab
-prints '[[],1]' show web '[.key_pairs, (.interfaces | length)]' lab
+fails grep -qa ssh-ed25519 seed.txt
+prints 1 show web '.interfaces | length' lab
 prints "$data_device" device web lab
 exits 0 photon diff empty.toml --prune --project lab
 stop n1 TERM

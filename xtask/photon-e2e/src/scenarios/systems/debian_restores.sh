@@ -68,7 +68,7 @@ mkdir nas
 echo 'correct horse battery' > passphrase
 photon backup target add nas "$PWD/nas" --passphrase-file passphrase --data n1
 photon backup create nas --data n1
-photon vm stop web --timeout 0
+photon vm stop web --now
 photon vm delete web --yes
 photon vm volume delete data --yes
 
@@ -79,8 +79,8 @@ has_booted web
 state web | diff state.txt -
 host_key web | diff host_key.txt -
 photon diff wiki.toml --prune
-photon vm stop web --timeout 0
+photon vm stop web --now
 photon restore nas --instance web --as copy --data n1 --yes
 is_working_copy clone
-photon vm stop clone --timeout 0
+photon vm stop clone --now
 is_working_copy copy
