@@ -20,7 +20,7 @@ fn disk(id: Uuid) -> Disk {
 }
 
 fn nic(port: Uuid) -> Nic {
-    Nic { port, mac: String::new(), device: String::new(), mtu: 1_400 }
+    Nic { port, mac: examples::nic(port).mac, device: String::new(), mtu: 1_400 }
 }
 
 /// Builds a plan's instance with the given volumes, and snapshots of its disks in the given states.

@@ -30,7 +30,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   165 systems::imports_cross_nodes_in_bounded_memory_and_leave_nothing "root ip jq nft python3 qemu-system-x86_64 qemu-img busybox syslinux mcopy zstd swtpm /usr/share/OVMF",
     Full Flaredb   242 systems::opentofu_applies_plans_and_destroys_the_example "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy ssh",
     Full Flaredb   797 systems::debian_boots_by_bios_and_uefi_and_as_a_clone "root ip jq nft qemu-system-x86_64 qemu-img ssh mcopy mmdebstrap sfdisk mkfs.ext4 swtpm /usr/share/OVMF" exclusive,
-    Full Flaredb   900 systems::debian_keeps_its_password_and_data_when_restored_or_copied "root ip jq nft qemu-system-x86_64 qemu-img ssh mcopy mmdebstrap sfdisk mkfs.ext4 swtpm /usr/share/OVMF" exclusive,
+    Full Flaredb  1050 systems::debian_keeps_its_password_and_data_when_restored_or_copied "root ip jq nft qemu-system-x86_64 qemu-img ssh mcopy mmdebstrap sfdisk mkfs.ext4 swtpm /usr/share/OVMF" exclusive,
     Full Flaredb   546 kvm_host::package_runs_guests_under_kvm_on_debian_13 "root ip jq nft socat qemu-system-x86_64 qemu-img busybox syslinux mcopy mmdebstrap mkfs.ext4" exclusive,
     Full Flaredb   273 usage::usage_shows_what_a_guest_and_its_balancer_do "root ip chromium node npm curl jq nft python3 dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
     Full Flaredb   133 usage::usage_history_survives_moves_and_failed_nodes "root ip curl jq nft python3 qemu-system-x86_64 qemu-img" exclusive,
