@@ -85,6 +85,11 @@ pub(crate) struct ManifestDisk {
 }
 
 impl Manifest {
+    /// Whether empty `ports` mean that the instance had none. They are as old as `sequence`.
+    pub(crate) fn has_saved_ports(&self) -> bool {
+        self.sequence > 0
+    }
+
     pub(crate) fn key(&self) -> String {
         format!("manifests/{}/{}/{}", self.project, self.instance, self.id)
     }

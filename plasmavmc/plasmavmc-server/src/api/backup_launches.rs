@@ -50,6 +50,9 @@ impl Api {
         notes.extend(
             copy_reason.map(|reason| format!("it is a copy without the saved user data, as {reason}")),
         );
+        if manifest.project == project && manifest.has_saved_ports() && request.interfaces.is_empty() {
+            request.has_no_interface |= manifest.ports.is_empty();
+        }
         let ports = mem::take(&mut manifest.ports);
         if manifest.project == project && !request.has_no_interface {
             manifest.ports = self.ports_to_restore(project, &ports, is_original, &mut notes).await?;
@@ -78,6 +81,10 @@ impl Api {
         // cloud-init would ignore them for an instance that it knows.
         if !request.user_data.is_empty() || !request.key_pairs.is_empty() {
             return Ok(Some("it gets new user data or keys"));
+        }
+        // It would also leave the new interfaces without a configuration.
+        if !manifest.has_saved_ports() && !request.has_no_interface {
+            return Ok(Some("the backup is older than the saving of MAC addresses"));
         }
         if self.editor.owning_project(manifest.instance).await?.is_some() {
             return Ok(Some("the original exists"));

@@ -32,6 +32,8 @@ mac=$(show web '.interfaces[0].mac_address')
 address=$(show web '.interfaces[0].addresses[0]')
 key=$(key_of_instance)
 data_device=$(device web)
+head -c 1M /dev/urandom > spare.raw
+shop vm volume import spare.raw spare
 back_up
 shop vm update web --deletion-protection true
 backup=$(shop -o json vm backup create web | jq -r 'if type == "array" then .[0] else . end | .id')
@@ -95,7 +97,7 @@ restore --instance web --as copy
 is_copy copy
 shop vm delete copy --yes
 delete_web
-for volume in data-web data-trial data-copy; do shop vm volume delete "$volume" --yes; done
+for volume in data-web data-trial data-copy spare; do shop vm volume delete "$volume" --yes; done
 shop vm backup delete "$backup" --yes
 converge shop empty.toml
 photon project delete shop --yes
@@ -110,5 +112,8 @@ is_copy web lab
 fails grep -qa ssh-ed25519 seed.txt
 prints 1 show web '.interfaces | length' lab
 prints "$data_device" device web lab
+restore --volume spare --as lab/old
+photon vm volume export old old.raw --project lab
+cmp spare.raw old.raw
 exits 0 photon diff empty.toml --prune --project lab
 stop n1 TERM

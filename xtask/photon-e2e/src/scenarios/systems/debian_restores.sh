@@ -1,6 +1,6 @@
 #!/bin/bash
-# Debian behind a site has a password, and a volume that its user data formats. Restored, cloned or copied, it boots with
-# both, and runs no user data again.
+# Debian behind a site has a password, and a volume that its user data formats. Restored, cloned or copied, it boots
+# with both, and runs no user data again.
 # shellcheck source=/dev/null disable=SC2016 # Guests expand their own scripts.
 . "$(dirname "$0")/../scripts/lan.sh"
 
