@@ -1,6 +1,9 @@
 //! Buckets and their settings. Configuration documents are passed through unchanged.
 
-use http::Method;
+use http::{
+    HeaderValue, Method,
+    header::{ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN, SERVER},
+};
 
 use crate::{S3, S3Error, request::RequestSpec, xml::Element};
 
@@ -42,6 +45,24 @@ impl S3 {
     /// If the setting is unset or the request fails.
     pub async fn document(&self, bucket: &str, setting: &str) -> Result<String, S3Error> {
         Ok(self.send_with_retry(&bucket_request(Method::GET, bucket, setting), "").await?.text)
+    }
+
+    /// Returns the `Server` header of the service that has a bucket, such as `MinIO`. It may be empty.
+    ///
+    /// # Errors
+    /// If the bucket does not exist or the request fails.
+    pub async fn server_name(&self, bucket: &str) -> Result<String, S3Error> {
+        let response = self.send_with_retry(&bucket_request(Method::HEAD, bucket, ""), "").await?;
+        Ok(crate::text(&response.headers, SERVER.as_str()).unwrap_or_default().to_owned())
+    }
+
+    /// Whether a browser may upload to a bucket from an origin that no configuration names.
+    pub async fn allows_any_origin(&self, bucket: &str) -> bool {
+        let mut preflight = bucket_request(Method::OPTIONS, bucket, "");
+        preflight.headers.insert(ORIGIN, HeaderValue::from_static("https://origin.invalid"));
+        preflight.headers.insert(ACCESS_CONTROL_REQUEST_METHOD, HeaderValue::from_static("PUT"));
+        let response = self.send_with_retry(&preflight, "").await;
+        response.is_ok_and(|response| response.headers.contains_key(ACCESS_CONTROL_ALLOW_ORIGIN))
     }
 
     /// Deletes a configuration document. Succeeds if it does not exist.

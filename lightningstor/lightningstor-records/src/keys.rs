@@ -17,6 +17,11 @@ pub fn disk_id(key: &str) -> Result<DiskId, StoreError> {
     parse_disk(key.strip_prefix(DISKS).unwrap_or_default())
 }
 
+/// The record of a disk's directory.
+pub fn folder(id: DiskId) -> String {
+    format!("{FOLDERS}{id}")
+}
+
 pub fn parse_disk(text: &str) -> Result<DiskId, StoreError> {
     let id = Uuid::try_parse(text).map_err(|error| StoreError::corrupt(text, error))?;
     Ok(DiskId(id.into_bytes()))
@@ -41,6 +46,11 @@ pub fn bucket(name: &str) -> String {
 
 pub fn project(id: &str) -> String {
     format!("{PROJECTS}{id}")
+}
+
+/// The record of the initial settings of a project's buckets.
+pub fn bucket_defaults(project: &str) -> String {
+    format!("{BUCKET_DEFAULTS}{project}")
 }
 
 pub fn project_budget(id: &str) -> String {

@@ -7,6 +7,12 @@ metadata_store::declare_records! {
     CLUSTER = "cluster/", Keep, Restore;
     /// `<id>`: a disk of the cluster. A new host takes over the disks that it has, and forgets lost ones.
     DISKS = "cluster/disks/", Keep, Edit;
+    /// `<id>`: a disk's directory and device, or the fact that an operator has removed it.
+    FOLDERS = "cluster/folders/", Keep, Restore;
+    /// The promised copies, and the disks that they count on. Lost disks lower them.
+    PROMISE = "cluster/promise", Keep, Restore;
+    /// The result of the last search for unreadable objects, while any are or a disk is absent.
+    LOSSES = "cluster/losses", Discard, Discard;
     /// The map from placement groups to disks.
     PLACEMENT = "cluster/placement", Keep, Restore;
     /// The cloud's scheme. Reads do not depend on it.
@@ -57,6 +63,8 @@ metadata_store::declare_records! {
     ORPHANS = "orphans", RollBack, Restore;
     /// `<id>`: the combined quota of a project's buckets.
     PROJECT_QUOTAS = "project-quotas/", RollBack, Restore;
+    /// `<id>`: the initial settings of a project's buckets.
+    BUCKET_DEFAULTS = "bucket-defaults/", RollBack, Restore;
     /// `<id>`: a project's limits on metadata, retention and requests.
     PROJECT_BUDGETS = "project-budgets/", RollBack, Restore;
     /// All nodes were upgraded, so the default limits apply.

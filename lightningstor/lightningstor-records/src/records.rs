@@ -152,6 +152,11 @@ pub struct BucketRecord {
 }
 
 impl BucketRecord {
+    /// Whether the ACL of an upload is accepted and dropped: ACLs are disabled and ignored, but not blocked.
+    pub fn drops_acls(&self) -> bool {
+        self.ownership.is_none() && self.public_access.ignores_acls() && !self.public_access.blocks_acls()
+    }
+
     pub fn sends_events_to(&self, webhook: Uuid) -> bool {
         self.subscriptions.iter().any(|subscription| subscription.webhook == webhook)
     }
@@ -271,6 +276,8 @@ pub struct AccessKeyRecord {
 /// The restrictions of a scoped key. They never grant anything.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyScope {
+    /// A bucket's name, or names and patterns with `*` that are separated by commas. No name has either
+    /// character, so an earlier release matches no bucket with such a list.
     pub bucket: Option<String>,
     pub prefix: String,
     pub expires_unix_ms: Option<u64>,
@@ -283,6 +290,26 @@ impl KeyScope {
     pub fn is_expired(&self, now_unix_ms: u64) -> bool {
         self.expires_unix_ms.is_some_and(|expiry| expiry <= now_unix_ms)
     }
+
+    /// Whether the key has a list or a pattern, which selects only buckets of its own project.
+    pub fn has_bucket_list(&self) -> bool {
+        self.bucket.as_ref().is_some_and(|list| list.contains([',', '*']))
+    }
+
+    /// Whether the key's name, list or pattern selects this bucket name. False if it has none.
+    pub fn selects(&self, bucket: &str) -> bool {
+        self.bucket.as_ref().is_some_and(|list| list.split(',').any(|pattern| matches(pattern, bucket)))
+    }
+}
+
+/// Whether a name matches a pattern in which `*` stands for any characters.
+fn matches(pattern: &str, name: &str) -> bool {
+    let Some((start, rest)) = pattern.split_once('*') else { return pattern == name };
+    let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let inner = name.strip_prefix(start).and_then(|name| name.strip_suffix(end));
+    let unmatched = inner
+        .and_then(|inner| middle.split('*').try_fold(inner, |text, part| Some(text.split_once(part)?.1)));
+    unmatched.is_some()
 }
 
 impl Entity for AccessKeyRecord {
@@ -384,4 +411,29 @@ impl GarbageRecord {
 impl Entity for GarbageRecord {
     const KIND: &'static str = "DeadData";
     const SCHEMA: u32 = 1;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scope_selects_names_and_patterns() {
+        for (list, bucket, expected) in [
+            ("photos", "photos", true),
+            ("photos", "photos-2", false),
+            ("photos,logs", "logs", true),
+            ("photos,logs", "photos,logs", false),
+            ("logs-*", "logs-2027", true),
+            ("logs-*", "old-logs-2027", false),
+            ("*-prod", "shop-prod", true),
+            ("a*b*c", "a-b-c", true),
+            ("a*b*c", "a-c", false),
+            ("ab*ba", "aba", false),
+        ] {
+            let scope = KeyScope { bucket: Some(list.to_owned()), ..KeyScope::default() };
+            assert_eq!(scope.selects(bucket), expected, "{list} {bucket}");
+        }
+        assert!(!KeyScope::default().selects("photos"));
+    }
 }

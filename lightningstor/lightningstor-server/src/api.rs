@@ -11,6 +11,7 @@ mod declarations;
 mod disks;
 mod doctor;
 mod key_imports;
+mod minio_defaults;
 mod placement;
 mod projects;
 mod protection;
@@ -32,11 +33,11 @@ use metadata_store::{Compare, MetadataStore as _, Record, StoreError, Token, Ver
 use photon_projects::{Grant, Project, Projects, SYSTEM_PROJECT, ownership::Ownership};
 use photon_records::declarations::current_mark;
 use photon_runtime::{
-    Action, Resource, UserRef,
+    Action, Context, Resource, UserRef,
     advice::{invalid_field, not_found},
     authorize,
     errors::chain,
-    feature_level::FeatureGate,
+    feature_level::{FeatureGate, RELEASE_0_5, USER_CREDENTIALS},
     principal,
 };
 use tonic::{Request, Response, Status};
@@ -56,12 +57,15 @@ use crate::{
         keys,
         records::{AccessKeyRecord, Account, KeyScope},
     },
-    objects::{BucketSettings as _, Objects},
+    objects::{BucketSettings as _, ObjectError, Objects},
 };
 
 const COMMENT_BYTES_MAX: usize = 256;
 const PREFIX_BYTES_MAX: usize = 1_024;
 const LIFETIME_S_MAX: u64 = 100 * 366 * 86_400;
+/// The maximum number of names and patterns in a key's scope.
+const SCOPE_BUCKETS_MAX: usize = 32;
+const BUCKET_NAME_BYTES_MAX: usize = 63;
 const PAGE_MAX: u32 = 1_000;
 /// IDs and secrets have the same lengths as AWS's, because some clients validate them.
 const ID_CHARS: usize = 20;
@@ -78,6 +82,8 @@ pub(crate) struct Api {
     is_endpoint_shared: bool,
     region: String,
     credentials_gate: FeatureGate,
+    /// Opens when all nodes accept keys with a list of buckets.
+    bucket_lists_gate: FeatureGate,
 }
 
 /// A caller that creates an access key, and the user who will own it.
@@ -92,7 +98,7 @@ impl Api {
         projects: Projects,
         endpoint: String,
         config: &S3Config,
-        credentials_gate: FeatureGate,
+        context: &Context,
     ) -> Self {
         let is_endpoint_shared = !config.domains.is_empty();
         Self {
@@ -101,7 +107,8 @@ impl Api {
             endpoint,
             is_endpoint_shared,
             region: config.region.clone(),
-            credentials_gate,
+            credentials_gate: context.feature_gate(USER_CREDENTIALS),
+            bucket_lists_gate: context.feature_gate(RELEASE_0_5),
         }
     }
 
@@ -154,6 +161,9 @@ impl Api {
             let description = format!("{} bytes, expected at most {COMMENT_BYTES_MAX}", comment.len());
             return Err(invalid_field("comment", description));
         }
+        if let Some(scope) = scope.as_ref().filter(|scope| scope.has_bucket_list()) {
+            self.check_listed_buckets(scope, &project.id).await?;
+        }
         let sealed = self.objects.catalog.seal(id, scope.as_ref(), secret);
         let needs = match is_read_only {
             true => Grant::Viewer { project: project.id.clone() },
@@ -180,6 +190,9 @@ impl Api {
                 false => Ok(()),
             };
         };
+        if scope.has_bucket_list() {
+            return self.bucket_lists_gate.require("a key for several buckets").await;
+        }
         let bucket = buckets::find(&self.objects, name).await?;
         if !scope.is_append_only {
             return Ok(());
@@ -189,6 +202,21 @@ impl Api {
             bucket.record.ensure_keeps_versions().map_err(|error| buckets::object_status(&error))?;
         }
         self.objects.applications_gate.require("an append-only key").await
+    }
+
+    /// Checks that the names in a list are buckets of the project. A pattern may match none yet.
+    async fn check_listed_buckets(&self, scope: &KeyScope, project: &str) -> Result<(), Status> {
+        let list = scope.bucket.as_deref().unwrap_or_default();
+        for name in list.split(',').filter(|entry| !entry.contains('*')) {
+            let bucket = buckets::find(&self.objects, name).await?;
+            if bucket.record.project != project {
+                return Err(buckets::object_status(&ObjectError::NoBucket(name.to_owned())));
+            }
+            if scope.is_append_only {
+                bucket.record.ensure_keeps_versions().map_err(|error| buckets::object_status(&error))?;
+            }
+        }
+        Ok(())
     }
 
     fn key_to_proto(&self, id: &str, record: AccessKeyRecord) -> AccessKey {
@@ -245,6 +273,18 @@ fn key_creation(id: &str, record: &AccessKeyRecord) -> Result<Change, Status> {
 fn key_scope(bucket: &str, prefix: &str, lifetime_s: u64) -> Result<KeyScope, Status> {
     if bucket.is_empty() && !prefix.is_empty() {
         return Err(invalid_field("prefix", "requires a bucket"));
+    }
+    let is_pattern = |entry: &str| {
+        let is_allowed =
+            |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b".-*".contains(&byte);
+        (1..=BUCKET_NAME_BYTES_MAX).contains(&entry.len()) && entry.bytes().all(is_allowed)
+    };
+    let is_list = bucket.contains([',', '*']);
+    if is_list && (bucket.split(',').count() > SCOPE_BUCKETS_MAX || !bucket.split(',').all(is_pattern)) {
+        let description = format!(
+            "expected up to {SCOPE_BUCKETS_MAX} names or patterns with *, separated by commas, such as photos,logs-*"
+        );
+        return Err(invalid_field("bucket", description));
     }
     if prefix.len() > PREFIX_BYTES_MAX || prefix.ends_with('*') {
         return Err(invalid_field(

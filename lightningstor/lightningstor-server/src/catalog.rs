@@ -214,6 +214,7 @@ impl Catalog {
 fn sealing_purpose(id: &str, scope: Option<&KeyScope>) -> String {
     let suffix = match scope {
         None => "",
+        Some(scope) if scope.has_bucket_list() => " (bucket list)",
         Some(scope) if scope.is_append_only => " (append-only)",
         Some(_) => " (scoped)",
     };
@@ -315,6 +316,22 @@ mod tests {
             let sealed = catalog.seal("PK1", Some(&scope), "secret").unwrap();
             let result = catalog.sealing().open("/lightningstor/access-keys/PK1 (scoped)", &sealed);
             assert_eq!(result.is_err(), is_append_only);
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn release_without_bucket_lists_cannot_decrypt_their_secrets() {
+        let dir = TempDir::new().unwrap();
+        let catalog = open(&dir, CacheLimits::default()).await;
+        for (is_append_only, suffix) in [(false, "scoped"), (true, "append-only")] {
+            for (bucket, is_refused) in [("photos", false), ("photos,logs", true), ("logs-*", true)] {
+                let scope =
+                    KeyScope { bucket: Some(bucket.to_owned()), is_append_only, ..KeyScope::default() };
+                let sealed = catalog.seal("PK1", Some(&scope), "secret").unwrap();
+                let result =
+                    catalog.sealing().open(&format!("/lightningstor/access-keys/PK1 ({suffix})"), &sealed);
+                assert_eq!(result.is_err(), is_refused, "{bucket}");
+            }
         }
     }
 

@@ -5,6 +5,7 @@
 //! then applies the same model to each object, if there are few enough.
 
 mod buckets;
+mod removal;
 mod snapshot;
 
 use std::{
@@ -19,6 +20,7 @@ use photon_checks::{Checker, Impact, Kind, Node, NodeLoss, Outcome, PublicPort};
 use photon_runtime::OpenPort;
 use tonic::Status;
 
+pub(crate) use self::removal::removal_risk;
 use self::snapshot::{Snapshot, Snapshots};
 use crate::{
     metadata::ServiceStore,
@@ -159,8 +161,10 @@ impl Checker for Checks {
         }
         let view = &assessment.snapshot.survey.view;
         // `SetMaintenance` accepts that the only node cannot keep its objects available.
-        let is_only_node = view.disks_at(view.address_of(0)).len() == view.ids.len();
-        if is_only_node && (assessment.outage[0] == Power::Off || view.maintenance.contains(&view.ids[0])) {
+        let is_only_node = |disk: &usize| view.topology.counts_only(&view.disks_at(view.address_of(*disk)));
+        let is_off =
+            |disk: usize| assessment.outage[disk] == Power::Off || view.maintenance.contains(&view.ids[disk]);
+        if (0..view.ids.len()).find(is_only_node).is_some_and(is_off) {
             for impact in &mut impacts {
                 impact.is_expected = true;
             }

@@ -101,6 +101,8 @@ impl Default for LifecycleConfig {
 pub struct DisksConfig {
     /// The data directories, one per disk. Default: `data_dir`.
     pub folders: Vec<PathBuf>,
+    /// Which of these directories may become new disks. Those that are in use stay so.
+    pub accept: AcceptedFolders,
     /// The redundancy scheme, until `photon storage scheme` sets one. With too few nodes, data is replicated.
     pub redundancy: Redundancy,
     /// The delay before an unresponsive or failed disk's data is rebuilt elsewhere.
@@ -115,6 +117,22 @@ pub struct DisksConfig {
     pub scrub_bytes_per_s: u64,
     /// The rate limit for moving data onto this process's disks.
     pub repair_bytes_per_s: u64,
+}
+
+/// Which directories may become new disks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum AcceptedFolders {
+    /// `data_dir`, and existing directories that share their file system with neither `/` nor another disk.
+    #[default]
+    Drives,
+    /// All. Those on one file system are one failure domain.
+    Folders,
+    /// All, and each counts as a drive of its own.
+    Unchecked,
+    /// None: the node serves objects that other nodes store.
+    None,
 }
 
 /// A redundancy scheme.
@@ -136,6 +154,7 @@ impl Default for DisksConfig {
     fn default() -> Self {
         Self {
             folders: Vec::new(),
+            accept: AcceptedFolders::default(),
             redundancy: Redundancy::default(),
             away_after_s: 600,
             grace_s: GRACE_S,

@@ -41,7 +41,7 @@ mod storage;
 #[cfg(test)]
 mod test_cluster;
 
-pub use config::{AccessLog, Config, DisksConfig, LifecycleConfig, Redundancy, S3Config};
+pub use config::{AcceptedFolders, AccessLog, Config, DisksConfig, LifecycleConfig, Redundancy, S3Config};
 use lightningstor_records::rules;
 pub use metadata::backends::{ChainFireMetadataStore, FlareDbMetadataStore};
 pub use server::LightningStor;

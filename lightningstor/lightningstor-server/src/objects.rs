@@ -9,6 +9,7 @@ mod buckets;
 pub(crate) mod events;
 mod expiry;
 mod listing;
+mod minio_defaults;
 pub(crate) mod outbox;
 pub(crate) mod quota_usage;
 mod quotas;
@@ -131,12 +132,14 @@ pub(crate) enum ObjectError {
     ObjectLockEnabled,
     #[error("Object Lock requires versioning to be enabled on the bucket")]
     VersioningRequired,
-    #[error("public policies are blocked by the BlockPublicPolicy setting of the bucket")]
+    #[error(
+        "public policies are blocked by the BlockPublicPolicy setting of the bucket; to allow them: photon storage policy minio BUCKET"
+    )]
     PublicPolicy,
     #[error("the bucket's ACL has grants; reset it to private before disabling ACLs")]
     HasAcl,
     #[error(
-        "The bucket does not allow ACLs; use a bucket policy, or enable them: photon storage policy acls"
+        "The bucket does not allow ACLs; use a bucket policy, or enable or ignore them: photon storage policy acls"
     )]
     AclsDisabled,
     #[error("public ACLs are blocked by the BlockPublicAcls setting of the bucket")]

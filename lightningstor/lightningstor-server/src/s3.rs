@@ -13,6 +13,7 @@ mod authentication;
 mod codec;
 mod failure;
 mod form;
+mod health;
 mod hosts;
 mod identity;
 mod keep_alive;
@@ -45,6 +46,7 @@ use self::{
     access::{Access, NoSignatures},
     codec::{Codec, Document, RequestDocument},
     form::Form,
+    health::HealthCheck,
     hosts::Domains,
     keep_alive::KeepAlive,
     metering::MeteredAccess,
@@ -60,8 +62,6 @@ use crate::{
 };
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
-/// No bucket can have this name.
-const HEALTH_PATH: &str = "/_health";
 /// The size limit of an XML request. The largest is a list of 1,000 keys to delete.
 const XML_BYTES_MAX: usize = 4 << 20;
 
@@ -115,10 +115,8 @@ impl S3 {
         }))
     }
 
-    fn is_health_check(&self, request: &Request<Body>) -> bool {
-        request.uri().path() == HEALTH_PATH
-            && request.method().is_safe()
-            && !self.0.domains.is_virtual_hosted(request.headers())
+    fn health_check(&self, request: &Request<Body>) -> Option<HealthCheck> {
+        HealthCheck::parse(request).filter(|_| !self.0.domains.is_virtual_hosted(request.headers()))
     }
 
     async fn handle(&self, mut request: Request<Body>) -> Response<s3s::Body> {

@@ -1,14 +1,11 @@
 //! Server startup: opens the port, disks and metadata store, and starts the background tasks.
 
 use std::{
-    io::ErrorKind,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
-use futures::future::try_join_all;
-use lightningstor_extents::{Disk, OpenError as DiskOpenError, Options};
 use lightningstor_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
@@ -30,13 +27,10 @@ use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, SealingKeys, Service, StartError, Started, Tls,
     TlsVersion,
     config::{check_address, check_writable_dir},
-    errors::chain,
     feature_level::{APPLICATIONS, DISASTER_RECOVERY, OBJECT_PLACEMENT, PROJECT_ISOLATION},
 };
-use tokio::{
-    sync::{Notify, watch},
-    task::spawn_blocking,
-};
+use ring::digest::{SHA256, digest};
+use tokio::sync::{Notify, watch};
 
 use crate::{
     accounting::budgets::{Budgets, Defaults},
@@ -66,6 +60,7 @@ use crate::{
         cluster::{Cluster, DiskRegistrar, NodeLocation, PlacementController},
         data::{DataStore, InlineLimit},
         disks::{Disks, LocalDisk, Peers, PeersApi},
+        folders::{self, Folders, Objection, Selection},
         hashing::Hashing,
     },
 };
@@ -90,29 +85,39 @@ impl Service for LightningStor {
     fn examine(config: &Config, _tls: Option<&Tls>) -> Result<Vec<String>, StartError> {
         check_address("s3.listen", config.s3.listen)?;
         let key = if config.disks.folders.is_empty() { "data_dir" } else { "disks.folders" };
-        config.disk_dirs().iter().try_for_each(|dir| check_writable_dir(key, dir))?;
+        let Selection { accepted, refused } = folders::select(config);
+        accepted.iter().try_for_each(|(dir, _)| check_writable_dir(key, dir))?;
         SealingKeys::read(SEALING_KEYS, &config.sealing_keys_file)?;
         if let Some(dir) = &config.metadata.data_dir {
             check_writable_dir("metadata.data_dir", dir)?;
         }
         config.metadata.examine().map_err(metadata_config_error)?;
-        Ok(Vec::new())
+        let refused = refused.iter().filter(|(_, objection)| *objection != Objection::Disabled);
+        Ok(refused
+            .map(|(dir, objection)| format!("{key}: {} is not used, because {objection}", dir.display()))
+            .collect())
     }
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         context.audit.open(&config.data_dir);
         let sealing = SealingKeys::read(SEALING_KEYS, &config.sealing_keys_file)?;
         let (port, endpoint) = open_port(&config.s3, &context).await?;
-        let (local_disks, open_errors) = open_disks(&config).await?;
-        let state_dir = config.disks.folders.first().unwrap_or(&config.data_dir);
+        let folders = Folders::open(&config).await?;
+        let local_disks = folders.disks();
+        let location = own_location(&config.registry, &context);
+        let first_folder = config
+            .disks
+            .folders
+            .first()
+            .filter(|dir| folders.refused.iter().all(|(refused, _)| refused != *dir));
+        let state_dir = first_folder.unwrap_or(&config.data_dir);
         photon_records::steady_clock::persist(state_dir.join("clock.json"), &context);
         let store = ServiceStore::declared(&lightningstor_records::layout::LAYOUT);
-        let commits = start_commits(&store, &local_disks, &context);
+        let commits = start_commits(&store, &local_disks, &location, &context);
         let cluster = Cluster::new(store.clone());
         context.tasks.spawn_critical("cluster", cluster.clone().run(context.tasks.shutdown()));
-        let disks = Disks::new(local_disks.clone(), cluster.clone(), Peers::new(context.tls.as_deref()));
+        let disks = Disks::new(local_disks.clone(), cluster, Peers::new(context.tls.as_deref()));
         let blocks = Blocks::new(disks, config.disks.redundancy.into());
-        let location = own_location(&config.registry, &context);
         let checks =
             Checks::new(&blocks, &store, config.metadata.backend, &location.address).with_port(&port);
         let peer_reached = Arc::new(Notify::new());
@@ -126,14 +131,12 @@ impl Service for LightningStor {
         );
         let projects = Projects::follow(&config.metadata, &context);
         let joining = DiskRegistrar {
-            store: store.clone(),
-            cluster,
-            disks: local_disks.clone(),
-            open_errors,
+            blocks: blocks.clone(),
+            folders,
             location,
             leader_contact: Arc::clone(&peer_reached),
         };
-        let guard = store_guard(&config, &local_disks);
+        let guard = store_guard(&config, first_folder, &local_disks);
         photon_projects::attach_guarded(guard, backends::open, store.clone(), &context);
         start_disk_health(&joining, &blocks, &context);
         join_cluster(joining, &context);
@@ -150,9 +153,7 @@ impl Service for LightningStor {
             ServiceInfo::control_api(Self::NAME, &context),
             &context,
         )?;
-        let credentials_gate = context.feature_gate(photon_runtime::feature_level::USER_CREDENTIALS);
-        let api =
-            Arc::new(Api::new(objects.clone(), projects.clone(), endpoint, &config.s3, credentials_gate));
+        let api = Arc::new(Api::new(objects.clone(), projects.clone(), endpoint, &config.s3, &context));
         let buckets = BucketsApi {
             objects: objects.clone(),
             projects: projects.clone(),
@@ -220,40 +221,11 @@ async fn open_port(config: &S3Config, context: &Context) -> Result<(OpenPort, St
     Ok((port, endpoint))
 }
 
-/// Opens the local disks. Also returns an error message for each disk that failed to open. Startup fails if
-/// none opens.
-async fn open_disks(config: &Config) -> Result<(Vec<LocalDisk>, Vec<String>), StartError> {
-    let open = |dir: PathBuf| spawn_blocking(move || Disk::open(&dir.join("extents"), &Options::default()));
-    let mut local_disks = Vec::new();
-    let mut errors = Vec::new();
-    for result in try_join_all(config.disk_dirs().into_iter().map(open)).await? {
-        match result {
-            Ok(disk) => local_disks.push(LocalDisk::new(disk)),
-            Err(error @ DiskOpenError::Io { .. }) => errors.push(error),
-            Err(error) => return Err(error.into()),
-        }
-    }
-    if let Some(error) = errors.pop_if(|_| local_disks.is_empty()) {
-        return Err(error.into());
-    }
-    let describe = |error: DiskOpenError| {
-        tracing::error!(error = %chain(&error), "a disk cannot be opened; the others are used");
-        let is_read_only = matches!(&error, DiskOpenError::Io { source, .. } if source.kind() == ErrorKind::ReadOnlyFilesystem);
-        let hint = if is_read_only {
-            " (under systemd, the unit needs it in ReadWritePaths: run `photon up --install` again)"
-        } else {
-            ""
-        };
-        format!("{}{hint}", chain(&error))
-    };
-    Ok((local_disks, errors.into_iter().map(describe).collect()))
-}
-
 /// The guard keeps its state on the first disk, because `data_dir` need not exist if disks are listed. Under
 /// systemd, the service may write only to a subdirectory of that disk.
-fn store_guard(config: &Config, disks: &[LocalDisk]) -> StoreGuard {
+fn store_guard(config: &Config, first_folder: Option<&PathBuf>, disks: &[LocalDisk]) -> StoreGuard {
     let is_usable = |dir: &&PathBuf| !config.data_dir.exists() || is_writable(dir);
-    let dir = config.disks.folders.first().filter(is_usable).unwrap_or(&config.data_dir);
+    let dir = first_folder.filter(is_usable).unwrap_or(&config.data_dir);
     let has_blocks = disks.iter().any(|disk| disk.disk().usage().is_ok_and(|usage| usage.blocks > 0));
     StoreGuard::new(config.metadata.clone(), NAMESPACE, dir)
         .with_local_data(move || has_blocks)
@@ -265,10 +237,18 @@ fn is_writable(dir: &Path) -> bool {
 }
 
 /// Starts the task that commits changes.
-fn start_commits(store: &ServiceStore, local_disks: &[LocalDisk], context: &Context) -> Commits {
-    // A disk ID identifies the process: each disk belongs to one process, and each process has at least one
-    // disk.
-    let name = local_disks.first().map(|disk| disk.id().to_string()).unwrap_or_default();
+fn start_commits(
+    store: &ServiceStore,
+    local_disks: &[LocalDisk],
+    location: &NodeLocation,
+    context: &Context,
+) -> Commits {
+    // A disk ID identifies the process, because each disk belongs to one. Without disks, the address does.
+    let address_hash = || {
+        let hash = digest(&SHA256, location.address.as_bytes());
+        hash.as_ref()[..16].iter().fold(0, |number: u128, byte| number << 8 | u128::from(*byte)).to_string()
+    };
+    let name = local_disks.first().map_or_else(address_hash, |disk| disk.id().to_string());
     let (commits, committer) = Commits::new(store.clone(), &name);
     context.metrics.register(|registry| committer.metrics.register(registry));
     context.tasks.spawn_critical("commits", committer.run(context.tasks.shutdown()));
@@ -289,7 +269,7 @@ fn start_disk_health(registrar: &DiskRegistrar, blocks: &Blocks, context: &Conte
     let report = health::report(
         blocks.disks().clone(),
         Arc::clone(&registrar.location.address),
-        registrar.open_errors.clone(),
+        registrar.folders.clone(),
         context.health.clone(),
         context.tasks.shutdown(),
     );
@@ -356,7 +336,7 @@ fn join_cluster(joining: DiskRegistrar, context: &Context) {
     let condition = context.health.condition("placement");
     condition.not_ready("the disks have not joined the cluster yet");
     context.tasks.spawn_critical("join", async move {
-        shutdown.run_until_cancelled(joining.store.opened()).await;
+        shutdown.run_until_cancelled(joining.blocks.disks().cluster().store().opened()).await;
         shutdown.run_until_cancelled(joining.run(&condition)).await;
     });
 }

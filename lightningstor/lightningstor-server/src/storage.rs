@@ -10,6 +10,7 @@ pub(crate) mod data;
 pub(crate) mod digests;
 pub(crate) mod disks;
 pub(crate) mod encryption;
+pub(crate) mod folders;
 pub(crate) mod hashing;
 pub(crate) mod placement;
 pub(crate) mod shards;

@@ -34,6 +34,7 @@ use crate::{
         cluster::{Cluster, DiskRegistrar, NodeLocation, PlacementController, View},
         data::{DataStore, InlineLimit},
         disks::{Disks, LocalDisk, Peers},
+        folders::{Folder, Folders},
         hashing::Hashing,
         survey::Survey,
     },
@@ -121,7 +122,7 @@ impl TestCluster {
         };
         let mut tasks = JoinSet::new();
         tasks.spawn(committer.run(stop.clone()));
-        tasks.spawn(cluster.clone().run(stop.clone()));
+        tasks.spawn(cluster.run(stop.clone()));
         tasks.spawn(controller.run(stop.clone()));
         let planner = Planner::new(blocks.clone(), FeatureGate::open(), &Health::default());
         tasks.spawn(planner.run(is_leader, stop.clone()));
@@ -136,11 +137,15 @@ impl TestCluster {
         }
         let reached = Arc::new(Notify::new());
         let location = NodeLocation { address, zone: String::new() };
+        let folder = |disk: LocalDisk| Folder {
+            path: disk.disk().folder().to_owned(),
+            device: disk.id(),
+            objection: None,
+            disk,
+        };
         let joining = DiskRegistrar {
-            store: store.clone(),
-            cluster,
-            disks: local_disks,
-            open_errors: Vec::new(),
+            blocks: blocks.clone(),
+            folders: Folders { opened: local_disks.into_iter().map(folder).collect(), ..Folders::default() },
             location,
             leader_contact: Arc::clone(&reached),
         };
@@ -149,6 +154,10 @@ impl TestCluster {
         test_cluster
             .wait_for_view(|view| test_cluster.disks().iter().all(|disk| view.disks.contains_key(&disk.id())))
             .await;
+        let mut views = test_cluster.blocks.disks().cluster().views();
+        while test_cluster.survey().await.next_promise().is_some() {
+            timeout(TIMEOUT, views.changed()).await.expect("the promise does not settle").unwrap();
+        }
         test_cluster
     }
 

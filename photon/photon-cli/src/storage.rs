@@ -26,7 +26,7 @@ use std::path::Path;
 use anyhow::Result;
 use clap::Subcommand;
 use lightningstor_client::S3Error;
-pub(crate) use photon_client::storage::{Progress, open, progress, secrets, upload};
+pub(crate) use photon_client::storage::{Progress, open, progress, secrets, upload, without_byte_order_mark};
 use photon_runtime::{operator::Misuse, output::Output, read_text};
 
 use crate::{connect::LightningStor, selection};
@@ -63,6 +63,7 @@ const POLICY_EXAMPLES: &str = "Examples:
   photon storage policy public backups --prefix public/
   photon storage policy private backups
   photon storage policy acls media public
+  photon storage policy minio media --new-buckets --any-origin
   photon storage policy set backups policy.json
   photon storage policy show backups";
 
@@ -97,7 +98,9 @@ pub(crate) enum StorageCommand {
     Status,
     /// Set the cloud's redundancy scheme. Stored objects are converted in the background.
     Scheme(placement::Scheme),
-    /// List, drain and remove storage disks.
+    /// Choose between more copies and more space, if a small disk does not allow both.
+    Copies(placement::Copies),
+    /// List, drain, remove and add storage disks.
     #[command(subcommand)]
     Disk(disk::DiskCommand),
     /// Manage bucket policies, which grant access outside the project or to the public.
@@ -140,6 +143,7 @@ pub(crate) async fn run(
             command,
             StorageCommand::Status
                 | StorageCommand::Scheme(_)
+                | StorageCommand::Copies(_)
                 | StorageCommand::Disk(_)
                 | StorageCommand::Doctor(_)
                 | StorageCommand::Orphan(_)
@@ -153,6 +157,7 @@ pub(crate) async fn run(
         StorageCommand::Key(command) => key::run(command, &client, output).await,
         StorageCommand::Status => placement::show_status(&client, output).await,
         StorageCommand::Scheme(args) => placement::set_scheme(args, &client).await,
+        StorageCommand::Copies(args) => placement::set_copies(args, &client).await,
         StorageCommand::Disk(command) => disk::run(command, &client, output).await,
         StorageCommand::Bucket(command) => bucket::run(command, &client, context, output).await,
         StorageCommand::Object(command) => object::run(command, &client, context, output).await,
@@ -177,7 +182,7 @@ fn project_label(id: &str, name: String) -> String {
 fn read_secret(option: &str, file: &Path) -> Result<String, Misuse> {
     let text =
         read_text(file).map_err(|error| Misuse(format!("the file of {option} cannot be read: {error}")))?;
-    match text.trim() {
+    match without_byte_order_mark(&text).trim() {
         "" => Err(Misuse(format!("the file of {option} is empty"))),
         secret => Ok(secret.to_owned()),
     }

@@ -29,7 +29,7 @@ pub fn secrets(file: Option<&Path>) -> Result<(String, Option<String>), Misuse> 
             // Keep the path out of the error, in case the user passed the secret itself.
             let text = fs::read_to_string(file)
                 .map_err(|error| Misuse(format!("the file of --secret-key-file cannot be read: {error}")))?;
-            (text.trim().to_owned(), None)
+            (without_byte_order_mark(&text).trim().to_owned(), None)
         }
         None => {
             let message = format!(
@@ -38,6 +38,11 @@ pub fn secrets(file: Option<&Path>) -> Result<(String, Option<String>), Misuse> 
             (non_empty_env(SECRET_KEY_ENV).ok_or(Misuse(message))?, non_empty_env(SESSION_TOKEN_ENV))
         }
     })
+}
+
+/// Removes the mark with which some editors begin a file.
+pub fn without_byte_order_mark(text: &str) -> &str {
+    text.strip_prefix('\u{feff}').unwrap_or(text)
 }
 
 fn non_empty_env(variable: &str) -> Option<String> {

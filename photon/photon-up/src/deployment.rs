@@ -56,6 +56,20 @@ impl Deployment {
         Ok(deployment)
     }
 
+    /// Keeps LightningSTOR from adding disks, by the edit that an operator would make.
+    pub(crate) fn refuse_object_disks(&self) -> Result<()> {
+        for storage in &self.layout.storage {
+            let file = self.layout.config(&storage.name());
+            let error_context = || format!("{} cannot be changed", file.display());
+            let text = fs::read_to_string(&file).with_context(error_context)?;
+            let mut config: toml_edit::DocumentMut = text.parse().with_context(error_context)?;
+            let disks = config.entry("disks").or_insert_with(toml_edit::table).as_table_like_mut();
+            disks.with_context(error_context)?.insert("accept", toml_edit::value("none"));
+            crate::files::write(&file, &config.to_string(), PUBLIC_MODE)?;
+        }
+        Ok(())
+    }
+
     /// Returns true if this node has been promoted to voter but still has a worker's layout.
     pub(crate) fn is_promoted(&self) -> bool {
         self.layout.agent.is_some() && self.paths.credential_store().authority_key().exists()

@@ -58,6 +58,9 @@ pub(crate) fn run(
     let started = Instant::now();
     check(paths, servers)?;
     let deployment = Deployment::prepare(paths, options.nodes, &install_executable(photon)?, servers)?;
+    if options.no_object_disks {
+        deployment.refuse_object_disks()?;
+    }
     let _acceptance = Acceptance::new(&deployment.layout, options.accept_database)?;
     let startable = databases::startable_processes(&deployment.layout)?;
     create_service_user()?;

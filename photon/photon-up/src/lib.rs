@@ -106,6 +106,10 @@ pub struct Options {
     /// restarts.
     #[arg(long = "port", value_name = "API=PORT", value_parser = ports::parse, value_delimiter = ',')]
     ports: Vec<(ports::Api, u16)>,
+    /// Store no objects on this node, which still serves S3 and images. Disks that it has stay in use until
+    /// you remove them. Persists across restarts.
+    #[arg(long)]
+    no_object_disks: bool,
     /// Run the cloud under systemd, now and at every boot.
     #[arg(long)]
     install: bool,
@@ -155,6 +159,9 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
         return install::run(&paths, options, &photon, servers, &signals);
     }
     let mut deployment = Deployment::prepare(&paths, options.nodes, &photon, servers)?;
+    if options.no_object_disks {
+        deployment.refuse_object_disks()?;
+    }
     let _supervisor = stop::lock_supervisor_file(&paths);
     logs::start_rotation(deployment.layout.logs())?;
     let mut supervisor = Supervisor::new(&deployment.layout, &deployment.binaries)?;

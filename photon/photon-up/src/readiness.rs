@@ -41,10 +41,16 @@ pub(crate) fn reason(port: u16) -> String {
 
 /// Returns the process's explanation, if it refuses its database.
 pub(crate) fn database_refusal(port: u16) -> Option<RefusedStore> {
+    let reason = condition_reason(port, "database")?;
+    let warning = Warning::parse(&reason)?;
+    Some(RefusedStore::new(warning.problem, warning.fix))
+}
+
+/// Returns the note or the warning of one of the process's conditions.
+pub(crate) fn condition_reason(port: u16, condition: &str) -> Option<String> {
     let response = get_readyz(port).ok()?;
     let report: serde_json::Value = serde_json::from_str(response.split("\r\n\r\n").nth(1)?).ok()?;
-    let warning = Warning::parse(report["conditions"]["database"]["reason"].as_str()?)?;
-    Some(RefusedStore::new(warning.problem, warning.fix))
+    Some(report["conditions"][condition]["reason"].as_str()?.to_owned())
 }
 
 fn unmet_conditions(report: &str) -> Option<String> {

@@ -6,14 +6,26 @@ use std::{
     time::Duration,
 };
 
-use photon_runtime::output::line;
+use photon_runtime::{health::Warning, output::line};
 
 use crate::{deployment::Deployment, layout::Layout, readiness};
+
+/// LightningSTOR's warnings that a join or a new directory can cause.
+const DISK_WARNINGS: [&str; 2] = ["storage-copies", "disk-unused"];
 
 /// Prints the endpoints and example commands. `stop_hint` explains how to stop the cloud.
 pub(crate) fn show(deployment: &Deployment, elapsed: Duration, stop_hint: &str) -> io::Result<()> {
     let photon = relative_to_cwd(&deployment.binaries.cli_command());
-    line(&render_summary(&deployment.layout, &photon, elapsed, stop_hint))?;
+    let mut summary = render_summary(&deployment.layout, &photon, elapsed, stop_hint);
+    for storage in &deployment.layout.storage {
+        let reasons = DISK_WARNINGS.map(|kind| readiness::condition_reason(storage.admin_port, kind));
+        for Warning { problem, fix, .. } in
+            reasons.iter().flatten().filter_map(|reason| Warning::parse(reason))
+        {
+            summary = format!("{summary}\nWarning: {problem}; {fix}");
+        }
+    }
+    line(&summary)?;
     let mut unready =
         deployment.layout.processes().into_iter().filter(|process| !readiness::is_ready(process.admin_port));
     unready.try_for_each(|process| {

@@ -4,7 +4,7 @@ use lightningstor_proto::v1::{
     self, Bucket, DeleteBucketReplicationRequest, DeleteBucketReplicationResponse, ListBucketsRequest,
     ListBucketsResponse, SetBucketAclsRequest, SetBucketAclsResponse, SetBucketQuotaRequest,
     SetBucketQuotaResponse, SetBucketReplicationRequest, SetBucketReplicationResponse,
-    buckets_server::Buckets,
+    SetMinioDefaultsRequest, SetMinioDefaultsResponse, buckets_server::Buckets,
 };
 use metadata_store::Record;
 use photon_projects::Projects;
@@ -63,6 +63,7 @@ pub(super) async fn find_editable(
 
 fn acl_mode(bucket: &BucketRecord) -> &'static str {
     match (bucket.ownership, bucket.public_access.ignores_acls()) {
+        (None, _) if bucket.drops_acls() => "ignored",
         (None, _) => "off",
         (Some(_), true) => "private",
         (Some(_), false) => "public",
@@ -155,23 +156,30 @@ impl Buckets for BucketsApi {
     ) -> Result<Response<SetBucketAclsResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let SetBucketAclsRequest { bucket: name, acls } = request.into_inner();
-        let (is_enabled, is_blocked) = match acls.as_str() {
-            "off" => (false, true),
-            "private" => (true, true),
-            "public" => (true, false),
-            _ => return Err(invalid_field("acls", "expected off, private or public")),
-        };
+        if !["off", "ignored", "private", "public"].contains(&acls.as_str()) {
+            return Err(invalid_field("acls", "expected off, ignored, private or public"));
+        }
+        let is_enabled = acls == "private" || acls == "public";
         let bucket = find_editable(&self.objects, &caller, &name).await?;
         let change = |record: &mut BucketRecord| {
             let block = record.public_access.0.get_or_insert_default();
-            block.blocks_acls = is_blocked;
-            block.ignores_acls = is_blocked;
+            block.blocks_acls = acls == "off" || acls == "private";
+            block.ignores_acls = acls != "public";
             record.acl.take_if(|_| !is_enabled);
             let ownership = record.ownership.unwrap_or(Ownership::BucketOwnerPreferred);
             record.set_ownership(is_enabled.then_some(ownership))
         };
         self.objects.try_configure(&bucket, change).await.map_err(|error| object_status(&error))?;
         Ok(Response::new(SetBucketAclsResponse {}))
+    }
+
+    async fn set_minio_defaults(
+        &self,
+        request: Request<SetMinioDefaultsRequest>,
+    ) -> Result<Response<SetMinioDefaultsResponse>, Status> {
+        let caller = Caller::admit(&request, Action::Write)?;
+        self.change_minio_defaults(&caller, request.into_inner()).await?;
+        Ok(Response::new(SetMinioDefaultsResponse {}))
     }
 
     async fn set_bucket_replication(

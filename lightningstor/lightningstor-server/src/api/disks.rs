@@ -1,19 +1,24 @@
-//! The operator API for listing, draining and removing disks.
+//! The operator API for listing, draining, removing and adding disks.
+
+use std::time::Duration;
 
 use lightningstor_extents::DiskId;
 use lightningstor_proto::v1::{
-    Disk, DiskState as State, DrainDiskRequest, DrainDiskResponse, ListDisksRequest, ListDisksResponse,
-    RemoveDiskRequest, RemoveDiskResponse, disks_server::Disks,
+    AddDiskRequest, AddDiskResponse, Disk, DiskState as State, DrainDiskRequest, DrainDiskResponse,
+    ListDisksRequest, ListDisksResponse, ListRemovedDisksRequest, ListRemovedDisksResponse,
+    RemoveDiskRequest, RemoveDiskResponse, RemovedDisk, disks_server::Disks,
 };
 use photon_runtime::Action;
+use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use super::{authorize_operator, store_status};
 use crate::{
     background::health,
+    checks::removal_risk,
     metadata::{
         keys,
-        records::{DiskRecord, DiskState},
+        records::{DiskRecord, DiskState, FolderRecord},
     },
     storage::{
         blocks::Blocks,
@@ -22,6 +27,9 @@ use crate::{
         survey::Survey,
     },
 };
+
+/// How long a request waits for an added disk's process to register it.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Implements the `Disks` gRPC service.
 #[derive(Debug)]
@@ -80,6 +88,8 @@ fn disk_to_proto(blocks: &Blocks, view: &View, disk: DiskId, info: &KnownDisk) -
         slots: count(slots().count()),
         filling_slots: count(slots().filter(|slot| slot.is_filling).count()),
         failure: failure.unwrap_or_default(),
+        folder: view.folder(disk).to_owned(),
+        is_standby: view.index_of(disk).is_some_and(|index| view.topology.members()[index].is_standby),
     }
 }
 
@@ -134,7 +144,7 @@ impl Disks for DisksApi {
         request: Request<RemoveDiskRequest>,
     ) -> Result<Response<RemoveDiskResponse>, Status> {
         authorize_operator(&request, Action::Admin)?;
-        let RemoveDiskRequest { id } = request.into_inner();
+        let RemoveDiskRequest { id, accepts_data_loss } = request.into_inner();
         let (disk, info) = self.find_disk(&id)?;
         let view = self.0.disks().cluster().view();
         let mut slots = view.map.groups().iter().flatten().flatten();
@@ -145,7 +155,15 @@ impl Disks for DisksApi {
         let is_needed = is_needed || has_data;
         let rejection = match info.record.state {
             DiskState::Draining | DiskState::Failed if !is_needed => None,
-            DiskState::Away => None,
+            DiskState::Away if accepts_data_loss => None,
+            DiskState::Away => Box::pin(removal_risk(&self.0, disk)).await.map(|risk| {
+                format!(
+                    "{risk}; bring back the missing disks, or give up their data: photon storage disk remove {id} --accept-data-loss"
+                )
+            }),
+            _ if self.0.disks().is_unresponsive(disk) => Some(format!(
+                "disk {id} does not respond, but is not given up yet; start its node, or, if that is lost, first run: photon node remove NAME"
+            )),
             DiskState::Failed => Some(format!(
                 "disk {id} is not fully drained yet; wait, add a disk if there are too few, or, if its data is lost, detach it and restart its process"
             )),
@@ -154,8 +172,53 @@ impl Disks for DisksApi {
         if let Some(rejection) = rejection {
             return Err(Status::failed_precondition(rejection));
         }
-        let result = self.0.disks().cluster().change_disk(disk, |_record| None).await;
-        result.map_err(|error| store_status(&error))?;
+        let cluster = self.0.disks().cluster();
+        if !cluster.remove_disk(disk, &info.record).await.map_err(|error| store_status(&error))? {
+            return Err(Status::aborted(format!(
+                "disk {id} has just changed; see: photon storage disk list"
+            )));
+        }
+        cluster.await_view(|view| !view.disks.contains_key(&disk)).await;
         Ok(Response::new(RemoveDiskResponse {}))
+    }
+
+    async fn list_removed_disks(
+        &self,
+        request: Request<ListRemovedDisksRequest>,
+    ) -> Result<Response<ListRemovedDisksResponse>, Status> {
+        authorize_operator(&request, Action::Read)?;
+        let view = self.0.disks().cluster().view();
+        let removed = view.folders.iter().filter(|(disk, _)| view.is_removed(**disk));
+        let to_proto = |(disk, record): (&DiskId, &FolderRecord)| RemovedDisk {
+            id: disk.to_string(),
+            address: record.address.clone(),
+            folder: record.folder.clone(),
+        };
+        Ok(Response::new(ListRemovedDisksResponse { disks: removed.map(to_proto).collect() }))
+    }
+
+    async fn add_disk(&self, request: Request<AddDiskRequest>) -> Result<Response<AddDiskResponse>, Status> {
+        authorize_operator(&request, Action::Admin)?;
+        let AddDiskRequest { id } = request.into_inner();
+        if self.find_disk(&id).is_ok() {
+            return Ok(Response::new(AddDiskResponse { has_joined: true }));
+        }
+        let not_found = || {
+            Status::not_found(format!(
+                "there is no removed disk {id:?}; `photon storage disk list --removed` shows all"
+            ))
+        };
+        let disk = keys::parse_disk(&id).map_err(|_invalid| not_found())?;
+        let cluster = self.0.disks().cluster();
+        let key = keys::folder(disk);
+        let (record, version) =
+            cluster.get::<FolderRecord>(&key).await.map_err(|error| store_status(&error))?;
+        record.filter(|record| record.is_removed).ok_or_else(not_found)?;
+        // After a conflict, another request has done the same.
+        cluster.delete(&key, version).await.map_err(|error| store_status(&error))?;
+        let mut views = cluster.views();
+        let has_joined =
+            timeout(JOIN_TIMEOUT, views.wait_for(|view| view.disks.contains_key(&disk))).await.is_ok();
+        Ok(Response::new(AddDiskResponse { has_joined }))
     }
 }

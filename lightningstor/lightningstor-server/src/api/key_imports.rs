@@ -37,10 +37,11 @@ fn validate(request: &ImportAccessKeyRequest, is_operator: bool) -> Result<(), S
             "only an operator may import an ID in the format of this service's own keys",
         ));
     }
-    if !SECRET_BYTES.contains(&secret_key.len()) || secret_key.contains(char::is_control) {
+    let is_invisible = |character: char| character.is_control() || character == '\u{feff}';
+    if !SECRET_BYTES.contains(&secret_key.len()) || secret_key.contains(is_invisible) {
         return Err(invalid_field(
             "secret_key",
-            "expected 8 to 128 bytes, without line breaks or other control characters",
+            "expected 8 to 128 bytes, without line breaks, other control characters or a byte order mark",
         ));
     }
     if *is_read_only && *is_append_only {

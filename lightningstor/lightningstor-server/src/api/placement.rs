@@ -1,4 +1,4 @@
-//! The operator API for capacity, the scheme and maintenance.
+//! The operator API for capacity, the scheme, the copies and maintenance.
 //!
 //! Each call takes a new [`Survey`], which asks every disk for its totals. A survey has two parts:
 //! - `view` holds the cluster's records: its disks, their nodes' addresses, the scheme and the maintenance.
@@ -9,11 +9,15 @@
 //! listed, which gives a [`Census`]. If that takes too long, the status is an estimate, and the calls that
 //! predict a loss fail.
 
+mod copies;
+mod unreadable;
+
 use std::{collections::BTreeSet, time::Duration};
 
 use lightningstor_proto::v1::{
-    CheckNodeLossRequest, CheckNodeLossResponse, GetStorageStatusRequest, SetMaintenanceRequest,
-    SetMaintenanceResponse, SetSchemeRequest, SetSchemeResponse, StorageStatus, placement_server::Placement,
+    CheckNodeLossRequest, CheckNodeLossResponse, GetStorageStatusRequest, SetCopiesRequest,
+    SetCopiesResponse, SetMaintenanceRequest, SetMaintenanceResponse, SetSchemeRequest, SetSchemeResponse,
+    StorageStatus, placement_server::Placement,
 };
 use photon_runtime::{
     Action,
@@ -25,10 +29,10 @@ use tonic::{Request, Response, Status};
 
 use super::{authorize_operator, store_status};
 use crate::{
-    background::planner::findings,
+    background::{doctor::LOSSES_FIX, planner::findings},
     metadata::{
         keys,
-        records::{MaintenanceRecord, SchemeRecord},
+        records::{LossesRecord, MaintenanceRecord, SchemeRecord},
     },
     storage::{
         blocks::Blocks,
@@ -37,7 +41,7 @@ use crate::{
     },
 };
 
-/// The period over which the progress of a repair is measured.
+/// The period over which the progress of a repair is measured, if the leader has no rate yet.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
 /// How long a request for maintenance waits for a node that has just returned.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(4);
@@ -62,7 +66,9 @@ impl PlacementApi {
     async fn survey(&self) -> Result<Survey, Status> {
         let survey = Survey::take(&self.blocks).await;
         if survey.view.ids.is_empty() {
-            return Err(Status::unavailable("this process does not know the cluster's disks yet"));
+            return Err(Status::unavailable(
+                "the cluster has no disks, or this process does not know them yet",
+            ));
         }
         Ok(survey)
     }
@@ -72,9 +78,13 @@ impl PlacementApi {
         self.census_cache.census(&self.blocks, survey).await
     }
 
-    /// Estimates the time until repair is done, from its progress since an earlier survey. `None` without progress.
+    /// Estimates the time until repair is done, from the leader's rate or the progress since an earlier survey.
+    /// `None` without progress.
     async fn remaining_s(&self, earlier: &Survey, taken_at: Instant) -> Option<u64> {
         let pending_bytes = |survey: &Survey| survey.model.health(&Census::new()).pending_bytes;
+        if let Some(bytes_per_s) = self.blocks.disks().repair_rate().await {
+            return Some(pending_bytes(earlier).div_ceil(bytes_per_s));
+        }
         sleep_until(taken_at + PROGRESS_PERIOD).await;
         let left = pending_bytes(&Survey::take(&self.blocks).await);
         let done = pending_bytes(earlier).saturating_sub(left);
@@ -86,7 +96,7 @@ impl PlacementApi {
     async fn check_absence(&self, survey: &Survey, absent: &[usize], address: &str) -> Result<(), Status> {
         let Survey { view, model, .. } = survey;
         // The only node of a cloud has no way to keep its objects available.
-        if view.disks_at(address).len() == view.ids.len() {
+        if view.topology.counts_only(&view.disks_at(address)) {
             return Ok(());
         }
         let census = self.census(survey).await;
@@ -133,10 +143,10 @@ impl PlacementApi {
 }
 
 /// Returns the warnings of the storage status, each with its fix.
-fn warnings(survey: &Survey, health: &Health) -> Vec<String> {
+fn warnings(survey: &Survey, health: &Health, losses: &LossesRecord) -> Vec<String> {
     let findings = findings(survey, health);
-    let mut warnings: Vec<_> =
-        findings.iter().map(|finding| format!("{}; {}", finding.problem, finding.fix)).collect();
+    let mut warnings = Vec::from_iter(losses.problem().map(|problem| format!("{problem}; {LOSSES_FIX}")));
+    warnings.extend(findings.iter().map(|finding| format!("{}; {}", finding.problem, finding.fix)));
     if health.is_estimate {
         warnings.push("the disks differ in many blocks, so these figures are estimates; for exact ones: photon storage doctor".to_owned());
     } else if health.fragment_bytes > 0 {
@@ -152,7 +162,9 @@ fn unreadable_error(survey: &Survey, absent: &[usize], address: &str) -> Status 
     let unavailable_disks = (0..view.ids.len()).filter(is_unavailable);
     let mut other_nodes: BTreeSet<_> = unavailable_disks.map(|disk| view.address_of(disk)).collect();
     other_nodes.remove(address);
-    let fix = if other_nodes.is_empty() {
+    let fix = if other_nodes.is_empty() && !view.topology.spans_nodes() {
+        "first keep them on two nodes: photon storage copies --at-least 2".to_owned()
+    } else if other_nodes.is_empty() {
         "wait until `photon storage status` shows no degraded data".to_owned()
     } else {
         let others = Vec::from_iter(other_nodes).join(", ");
@@ -176,7 +188,10 @@ impl Placement for PlacementApi {
         let survey = self.survey().await?;
         let taken_at = Instant::now();
         let Survey { view, model, .. } = &survey;
-        let health = model.health(&self.census(&survey).await);
+        let losses: LossesRecord = self.blocks.disks().cluster().cached(keys::LOSSES).unwrap_or_default();
+        let seen = model.health(&self.census(&survey).await);
+        let health =
+            unreadable::include_missing_disks(self.blocks.disks().cluster().store(), seen, &losses).await;
         let is_repairing = health.pending_bytes > 0;
         let remaining_s = if is_repairing { self.remaining_s(&survey, taken_at).await } else { None };
         let in_maintenance = view.maintenance.iter().filter_map(|disk| view.disks.get(disk));
@@ -187,7 +202,7 @@ impl Placement for PlacementApi {
             scheme: model.scheme.code.name().to_owned(),
             active_scheme: target.name().to_owned(),
             scheme_cost: model.topology.width(target) as f64 / target.data_shards() as f64,
-            failure_domain: if model.topology.is_single_node() { "disk" } else { "node" }.to_owned(),
+            failure_domain: if model.topology.spans_nodes() { "node" } else { "disk" }.to_owned(),
             scheme_failures_tolerated: count(model.topology.promised_tolerance(target)),
             failures_tolerated: count(health.tolerance),
             data_bytes: health.data_bytes,
@@ -200,7 +215,11 @@ impl Placement for PlacementApi {
             moving_bytes: health.moving_bytes.min(health.data_bytes),
             remaining_s,
             maintenance_addresses: in_maintenance.into_iter().collect(),
-            warnings: warnings(&survey, &health),
+            warnings: warnings(&survey, &seen, &losses),
+            copies: count(model.topology.promise().copies),
+            copies_max: count(
+                view.promise.as_ref().and_then(|promise| promise.copies_max).unwrap_or_default(),
+            ),
         }))
     }
 
@@ -242,6 +261,14 @@ impl Placement for PlacementApi {
             .await_view(|view| view.scheme_version > version && self.blocks.scheme(view).code == code)
             .await;
         Ok(Response::new(SetSchemeResponse {}))
+    }
+
+    async fn set_copies(
+        &self,
+        request: Request<SetCopiesRequest>,
+    ) -> Result<Response<SetCopiesResponse>, Status> {
+        authorize_operator(&request, Action::Admin)?;
+        Box::pin(self.choose_copies(request.into_inner())).await.map(Response::new)
     }
 
     async fn check_node_loss(

@@ -103,6 +103,7 @@ impl Projects for Api {
         if !is_trial {
             let result = self.objects.commits.project_quotas.delete(&id).await;
             result.map_err(|error| store_status(&error))?;
+            self.objects.set_minio_defaults(&id, None).await.map_err(|error| object_status(&error))?;
             // A closed project has no buckets, so its webhooks have no subscriptions.
             let webhooks = self.objects.store.scan(&keys::webhooks(&id), 0, None).await;
             for webhook in webhooks.map_err(|error| store_status(&error))?.records {

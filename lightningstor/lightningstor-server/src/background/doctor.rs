@@ -34,6 +34,7 @@ use self::{
 };
 pub(crate) use self::{
     inspection::block_runs,
+    losses::LOSSES_FIX,
     names::{BucketName, buckets, parse_object_path},
     presence::is_lost,
     records::{RecordScanner, ScannedRecord},
@@ -173,6 +174,7 @@ impl Doctor {
         }
         for (disk, findings) in &mut disks {
             findings.id = disk.to_string();
+            view.folder(*disk).clone_into(&mut findings.folder);
             findings.address = view.disks.get(disk).map(|info| info.address.to_string()).unwrap_or_default();
         }
         Ok(Findings {

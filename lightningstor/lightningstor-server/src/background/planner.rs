@@ -1,4 +1,5 @@
-//! The leader's task that keeps the map and the scheme up to date, prompts repairs and reports problems.
+//! The leader's task that keeps the scheme, the promise and the map up to date, prompts repairs and reports
+//! problems.
 //!
 //! It surveys the disks after each change of the records, and every few seconds while their contents change.
 
@@ -21,7 +22,7 @@ use crate::{
     metadata::{keys, records::SchemeRecord},
     storage::{
         blocks::Blocks,
-        placement::{Contact, ErasureCode, Scheme},
+        placement::{Census, Contact, ErasureCode, Scheme},
         survey::{CensusCache, Survey, disks_version},
     },
 };
@@ -92,8 +93,14 @@ impl Planner {
             disks.cluster().put(keys::SCHEME, view.scheme_version, &record).await?;
             return Ok(false);
         }
+        if let Some(record) = survey.next_promise() {
+            disks.cluster().put(keys::PROMISE, view.promise_version, &record).await?;
+            return Ok(false);
+        }
         let model = survey.model.clone();
-        let Ok(map) = spawn_blocking(move || model.next_map()).await else { return Ok(false) };
+        let plan = move || (model.next_map(), model.health(&Census::new()).pending_bytes);
+        let Ok((map, pending_bytes)) = spawn_blocking(plan).await else { return Ok(false) };
+        disks.peers().repair_rate().lock().record(Instant::now(), pending_bytes);
         let map = map.rename(|disk| Some(view.ids[disk]));
         if map != *view.map {
             disks.cluster().put_map(view.placement_version, &map).await?;

@@ -57,6 +57,7 @@ pub(super) struct Buckets {
 #[derive(Debug)]
 struct Object {
     blocks: Vec<ShardId>,
+    bytes: u64,
     /// The ID of the image that the object is a part of.
     image: Option<String>,
 }
@@ -68,17 +69,24 @@ impl Buckets {
         survey: &Survey,
         items_max: usize,
     ) -> Result<Self, ScanError> {
+        timeout(TIMEOUT, Self::read(disks, store, survey, items_max)).await.unwrap_or(Err(ScanError::Timeout))
+    }
+
+    /// Like [`Self::scan`], without a deadline.
+    pub(super) async fn read(
+        disks: &Disks,
+        store: &ServiceStore,
+        survey: &Survey,
+        items_max: usize,
+    ) -> Result<Self, ScanError> {
         if survey.model.block_count() > items_max as u64 {
             return Err(ScanError::TooLarge);
         }
-        let scan = async {
-            let names = doctor::buckets(store).await?;
-            let mut buckets = Self { names, objects: BTreeMap::new(), pieces: BTreeMap::new() };
-            buckets.read_objects(store, items_max).await?;
-            buckets.find_pieces(disks, survey).await?;
-            Ok(buckets)
-        };
-        timeout(TIMEOUT, scan).await.unwrap_or(Err(ScanError::Timeout))
+        let names = doctor::buckets(store).await?;
+        let mut buckets = Self { names, objects: BTreeMap::new(), pieces: BTreeMap::new() };
+        buckets.read_objects(store, items_max).await?;
+        buckets.find_pieces(disks, survey).await?;
+        Ok(buckets)
     }
 
     async fn read_objects(&mut self, store: &ServiceStore, items_max: usize) -> Result<(), ScanError> {
@@ -102,14 +110,14 @@ impl Buckets {
                     let has_images =
                         self.names.get(&bucket).is_some_and(|name| name.project == image_project);
                     let image = image_id(&key).filter(|_| has_images && prefix == keys::OBJECTS);
-                    self.add_object(bucket, &runs, image);
+                    self.add_object(bucket, &runs, head.summary.bytes, image);
                 }
             }
         }
         Ok(())
     }
 
-    fn add_object(&mut self, bucket: Uuid, runs: &[(ShardId, u32)], image: Option<&str>) {
+    fn add_object(&mut self, bucket: Uuid, runs: &[(ShardId, u32)], bytes: u64, image: Option<&str>) {
         let mut blocks = Vec::new();
         for &(first, count) in runs {
             for number in 0..count {
@@ -118,7 +126,11 @@ impl Buckets {
             }
         }
         if !blocks.is_empty() {
-            self.objects.entry(bucket).or_default().push(Object { blocks, image: image.map(str::to_owned) });
+            self.objects.entry(bucket).or_default().push(Object {
+                blocks,
+                bytes,
+                image: image.map(str::to_owned),
+            });
         }
     }
 
@@ -139,14 +151,37 @@ impl Buckets {
         self.objects.keys().filter_map(|bucket| self.impact(*bucket, model, outage)).collect()
     }
 
+    /// Returns the buckets with objects that the outage would make unreadable, each with their total size and
+    /// the worst effect.
+    pub(super) fn unreadable(&self, model: &Model, outage: &[Power]) -> BTreeMap<&str, (u64, Effect)> {
+        let mut unreadable = BTreeMap::new();
+        for (bucket, objects) in &self.objects {
+            for object in objects {
+                if let Some(BucketName { name, .. }) = self.names.get(bucket)
+                    && let Some(effect @ (Effect::Unavailable | Effect::Lost)) =
+                        self.effect(object, model, outage)
+                {
+                    let (bytes, worst) = unreadable.entry(name.as_str()).or_insert((0, effect));
+                    *bytes += object.bytes;
+                    *worst = effect.max(*worst);
+                }
+            }
+        }
+        unreadable
+    }
+
+    fn effect(&self, object: &Object, model: &Model, outage: &[Power]) -> Option<Effect> {
+        let effect = |id: &ShardId| model.effect(id.group(), &self.pieces[&(id.data, id.number)], outage);
+        object.blocks.iter().map(effect).max()
+    }
+
     fn impact(&self, bucket: Uuid, model: &Model, outage: &[Power]) -> Option<Impact> {
         let BucketName { name, project } = self.names.get(&bucket)?;
-        let effect = |id: &ShardId| model.effect(id.group(), &self.pieces[&(id.data, id.number)], outage);
         let mut unreadable = 0_usize;
         let mut lost = 0;
         let mut references = BTreeSet::new();
-        for Object { blocks, image } in &self.objects[&bucket] {
-            let worst = blocks.iter().map(effect).max();
+        for object @ Object { image, .. } in &self.objects[&bucket] {
+            let worst = self.effect(object, model, outage);
             if matches!(worst, Some(Effect::Unavailable | Effect::Lost)) {
                 unreadable += 1;
                 references.extend(image.iter().map(|id| format!("image/{id}")));

@@ -1,5 +1,7 @@
 //! The JSON records, of which most are in [`lightningstor_records`], and the owner of a resource.
 
+use std::collections::BTreeSet;
+
 pub(crate) use lightningstor_records::records::*;
 use metadata_store::Entity;
 use serde::{Deserialize, Serialize};
@@ -32,6 +34,69 @@ pub(crate) struct SchemeRecord {
 
 impl Entity for SchemeRecord {
     const KIND: &'static str = "Scheme";
+    const SCHEMA: u32 = 1;
+}
+
+/// Where a disk is. A disk without this record was last registered by an earlier release.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FolderRecord {
+    pub(crate) address: String,
+    /// Empty if the disk has been missing since before its upgrade.
+    pub(crate) folder: String,
+    /// The lowest ID of the node's disks on this file system. Device numbers can change with a reboot.
+    pub(crate) device: String,
+    /// An operator has removed the disk, which must not join again by itself.
+    pub(crate) is_removed: bool,
+}
+
+impl Entity for FolderRecord {
+    const KIND: &'static str = "Folder";
+    const SCHEMA: u32 = 1;
+}
+
+/// The redundancy that replicated data is promised.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PromiseRecord {
+    pub(crate) copies: usize,
+    pub(crate) domains: usize,
+    pub(crate) spans_nodes: bool,
+    /// The disks that the promise counts on. All others are standbys.
+    pub(crate) disks: BTreeSet<String>,
+    /// The operator has chosen space, with this many copies.
+    pub(crate) copies_max: Option<usize>,
+    /// The operator has chosen these copies over space.
+    pub(crate) prefers_copies: bool,
+}
+
+impl Entity for PromiseRecord {
+    const KIND: &'static str = "Promise";
+    const SCHEMA: u32 = 1;
+}
+
+/// The result of the leader's last search for unreadable objects.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LossesRecord {
+    pub(crate) objects: u64,
+    pub(crate) bytes: u64,
+    /// The buckets of the first such objects.
+    pub(crate) buckets: BTreeSet<String>,
+    /// The disks that have been absent since before the search.
+    pub(crate) absent_disks: BTreeSet<String>,
+}
+
+impl Entity for LossesRecord {
+    const KIND: &'static str = "Losses";
+    const SCHEMA: u32 = 1;
+}
+
+/// Exists if a project's new buckets accept what MinIO accepts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MinioDefaultsRecord {
+    pub(crate) allows_any_origin: bool,
+}
+
+impl Entity for MinioDefaultsRecord {
+    const KIND: &'static str = "MinioDefaults";
     const SCHEMA: u32 = 1;
 }
 

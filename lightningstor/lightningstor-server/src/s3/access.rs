@@ -307,6 +307,7 @@ impl Access {
         {
             return Err(denied());
         }
+        scope::check_project(request_info, &bucket)?;
         if bucket.record.moving_from.is_some() {
             let message = "images and backups are moving to the system project; try again";
             return Err(S3Error::with_message(S3ErrorCode::ServiceUnavailable, message));

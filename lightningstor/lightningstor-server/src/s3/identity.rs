@@ -103,10 +103,9 @@ impl Identity {
         scope.is_some_and(|scope| scope.is_append_only)
     }
 
-    /// The bucket and the prefix that the access key is limited to.
-    pub(crate) fn bucket_scope(&self) -> Option<(&str, &str)> {
-        let scope = self.signature()?.scope.as_ref()?;
-        Some((scope.bucket.as_deref()?, &scope.prefix))
+    /// The scope of an access key that is limited to some buckets.
+    pub(crate) fn bucket_scope(&self) -> Option<&KeyScope> {
+        self.signature()?.scope.as_deref().filter(|scope| scope.bucket.is_some())
     }
 
     /// The owner of the access key that signed the request.

@@ -10,7 +10,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{Request, Response, StatusCode};
+use http::{Request, Response};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use photon_runtime::{
     Health, Origin,
@@ -31,6 +31,7 @@ use super::{
     access::Access,
     access_log::{Entry, Resolved},
     audit,
+    health::HealthCheck,
     proxies::TrustedProxies,
 };
 use crate::{
@@ -106,15 +107,13 @@ impl Metered {
     }
 
     /// The response to a load balancer's health check, which is neither counted nor logged.
-    fn health_check(&self) -> Response<CountingBody<s3s::Body>> {
+    fn health_check(&self, check: HealthCheck) -> Response<CountingBody<s3s::Body>> {
         let mut response = Response::new(CountingBody {
             body: s3s::Body::empty(),
             bytes: Counter::default(),
             _in_flight: None,
         });
-        if !self.health.readiness().is_ready() {
-            *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-        }
+        *response.status_mut() = check.status(self.health.readiness().is_ready());
         response
     }
 }
@@ -148,8 +147,8 @@ impl Service<Request<Body>> for Metered {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if self.s3.is_health_check(&request) {
-            return Box::pin(std::future::ready(Ok(self.health_check())));
+        if let Some(check) = self.s3.health_check(&request) {
+            return Box::pin(std::future::ready(Ok(self.health_check(check))));
         }
         let client = request.extensions().get().map(|peer| self.proxies.client(*peer, request.headers()));
         if let Some((origin, client)) = request.extensions_mut().get_mut::<Origin>().zip(client) {

@@ -9,7 +9,9 @@ use std::{sync::Arc, time::Duration};
 
 use crate::storage::placement::{GROUPS, Map, SLOTS, Slot};
 use lightningstor_extents::DiskId;
-use metadata_store::{Cache, CacheLimits, Entity, MetadataStore, StoreError, Version};
+use metadata_store::{
+    Cache, CacheLimits, Commit, Compare, Entity, MetadataStore, StoreError, Version, Write,
+};
 use photon_runtime::errors::chain;
 use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
@@ -21,7 +23,7 @@ pub(crate) use self::{
 };
 use crate::metadata::{
     ServiceStore, keys,
-    records::{DiskRecord, PlacementRecord},
+    records::{DiskRecord, FolderRecord, PlacementRecord},
 };
 
 /// The maximum number of compare-and-swap attempts.
@@ -73,6 +75,51 @@ impl Cluster {
     /// Subscribes to view changes.
     pub(crate) fn views(&self) -> watch::Receiver<Arc<View>> {
         self.0.view.subscribe()
+    }
+
+    pub(crate) fn store(&self) -> &ServiceStore {
+        &self.0.store
+    }
+
+    /// Returns a record of the cluster that the view does not have, from the cache.
+    pub(crate) fn cached<E: Entity>(&self, key: &str) -> Option<E> {
+        self.0.records.snapshot().get(key)?.decode().ok()
+    }
+
+    /// Deletes a disk's record, and keeps the disk from joining again. Returns false if the record is no
+    /// longer the `expected` one.
+    pub(crate) async fn remove_disk(&self, disk: DiskId, expected: &DiskRecord) -> Result<bool, StoreError> {
+        let key = keys::disk(disk);
+        let (record, version) = self.get::<DiskRecord>(&key).await?;
+        if record.as_ref() != Some(expected) {
+            return Ok(false);
+        }
+        let (folder, _) = self.get::<FolderRecord>(&keys::folder(disk)).await?;
+        let address = expected.address.clone();
+        let removal = FolderRecord { address, is_removed: true, ..folder.unwrap_or_default() };
+        let compares = vec![Compare { key: key.clone(), version }];
+        let value = metadata_store::encode(&removal)?;
+        let writes = vec![Write::Delete { key }, Write::Put { key: keys::folder(disk), value }];
+        self.commit(compares, writes).await
+    }
+
+    /// Deletes a record of the cluster. Returns false if it no longer has `version`.
+    pub(crate) async fn delete(&self, key: &str, version: Version) -> Result<bool, StoreError> {
+        self.commit(
+            vec![Compare { key: key.to_owned(), version }],
+            vec![Write::Delete { key: key.to_owned() }],
+        )
+        .await
+    }
+
+    /// Returns false if a compare fails.
+    async fn commit(&self, compares: Vec<Compare>, writes: Vec<Write>) -> Result<bool, StoreError> {
+        let commit = Commit { compares, nothing_under: Vec::new(), writes, idempotency_id: None };
+        match self.0.store.commit(commit).await {
+            Ok(_) => Ok(true),
+            Err(StoreError::Conflict(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// Updates a disk's record, or deletes it if `change` returns `None`. Does nothing for an unknown disk.

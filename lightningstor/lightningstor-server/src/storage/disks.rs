@@ -7,6 +7,7 @@ mod local;
 mod peers;
 mod readers;
 mod release;
+mod repair_rate;
 mod service;
 
 use std::{ops::Range, sync::Arc};
@@ -15,6 +16,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use lightningstor_extents::{BlockId, DataId, DiskId};
 use lightningstor_proto::v1;
+use tokio::time::{Instant, timeout};
 
 pub(crate) use self::{
     error::DiskError,
@@ -116,6 +118,23 @@ impl Disks {
         }
         let request = v1::GetInventoryRequest { disk_id: id_bytes(disk) };
         self.peer(disk)?.call_inventories(async move |peer| peer.get_inventory(request).await).await
+    }
+
+    /// The rate of repair in bytes per second, if the leader knows it.
+    pub(crate) async fn repair_rate(&self) -> Option<u64> {
+        let view = self.0.cluster.view();
+        let responding = view.disks.iter().filter(|(disk, _)| !self.is_unresponsive(**disk));
+        let (&leader_disk, _) = responding.min_by_key(|(_, info)| &info.address)?;
+        if self.is_local(leader_disk) {
+            return self.0.peers.repair_rate().lock().bytes_per_s(Instant::now());
+        }
+        let request = v1::GetRepairRateRequest {};
+        let call = self
+            .peer(leader_disk)
+            .ok()?
+            .call_inventories(async move |peer| peer.get_repair_rate(request).await);
+        let response = timeout(PING_INTERVAL, call).await.ok()?.ok()??;
+        Some(response.bytes_per_s).filter(|rate| *rate > 0)
     }
 
     /// Whether every process is known to fall back to replicas of a block whose head names an erasure code.

@@ -3,6 +3,7 @@
 mod census;
 mod damage;
 mod listing;
+mod promise;
 
 use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
@@ -19,12 +20,13 @@ pub(crate) use self::{
     census::{CensusCache, UNCOUNTED},
     damage::Damage,
     listing::Listing,
+    promise::COPIES_FINDING,
 };
 use crate::storage::{
     blocks::Blocks,
     cluster::View,
     disks::{Disks, damaged_blocks},
-    placement::{Contact, Contents, DiskSpace, ErasureCode, GROUPS, Holding, Model, State, Tally},
+    placement::{Contact, Contents, DiskSpace, ErasureCode, GROUPS, Holding, Member, Model, State, Tally},
     shards::ShardId,
 };
 
@@ -56,7 +58,7 @@ impl Survey {
     pub(crate) async fn take(blocks: &Blocks) -> Self {
         let view = blocks.disks().cluster().view();
         let reports = join_all((0..view.ids.len()).map(|disk| fetch(blocks, &view, disk, true))).await;
-        let disks: Vec<_> = reports.iter().map(|report| report.space).collect();
+        let disks = spaces(&view, &reports);
         let mut groups = contents(&reports);
         let mut irregular: Vec<_> = (0..GROUPS).filter(|group| !groups[*group].is_uniform()).collect();
         for _ in 0..REPEATS_MAX {
@@ -126,6 +128,19 @@ async fn fetch(blocks: &Blocks, view: &View, index: usize, is_included: bool) ->
         report.space.free_bytes = 0;
     }
     report
+}
+
+/// The disks on one device all report its free space, so each gets an equal part.
+fn spaces(view: &View, reports: &[Report]) -> Vec<DiskSpace> {
+    let disks = || view.topology.members().iter().zip(reports);
+    let space = |(member, report): (&Member, &Report)| {
+        let is_sharing = |(other, report): &(&Member, &Report)| {
+            other.device == member.device && other.state == member.state && report.space.free_bytes > 0
+        };
+        let free_bytes = report.space.free_bytes / disks().filter(is_sharing).count().max(1) as u64;
+        DiskSpace { free_bytes, ..report.space }
+    };
+    disks().map(space).collect()
 }
 
 fn contents(reports: &[Report]) -> Vec<Contents> {

@@ -32,8 +32,8 @@ enum Kind {
     Token,
 }
 
-/// Returns the existing resource that the command names.
-fn subject(invocation: &Invocation<'_>) -> Option<(Kind, String)> {
+/// Returns the existing resources that the command names.
+fn subjects(invocation: &Invocation<'_>) -> Option<(Kind, Vec<String>)> {
     let words: Vec<_> = invocation.path.split(' ').collect();
     let (kind, argument) = match words[..] {
         ["dns", "zone", "create"]
@@ -43,6 +43,12 @@ fn subject(invocation: &Invocation<'_>) -> Option<(Kind, String)> {
         }
         // These sign their requests as the project, which another project's bucket policy may admit.
         ["storage", "object", ..] => return None,
+        ["storage", "policy", "minio"] => {
+            return Some((
+                Kind::Bucket,
+                invocation.value("buckets")?.split(' ').map(str::to_owned).collect(),
+            ));
+        }
         ["dns", "domain", ..] => (Kind::Domain, "domain"),
         ["dns", ..] => (Kind::Zone, "zone"),
         ["storage", "key", ..] => (Kind::AccessKey, "id"),
@@ -50,7 +56,7 @@ fn subject(invocation: &Invocation<'_>) -> Option<(Kind, String)> {
         ["token", ..] => (Kind::Token, "name"),
         _ => return None,
     };
-    Some((kind, invocation.value(argument)?))
+    Some((kind, vec![invocation.value(argument)?]))
 }
 
 /// Fails if the caller cannot see the selected project, or the command names another owner's resource.
@@ -65,13 +71,22 @@ pub(crate) async fn check(cli: &Cli, invocation: &Invocation<'_>) -> Result<()> 
         let result = require_visible(&invocation.path, project, &context, cli.timeout_s).await;
         result.context("the selected project cannot be used")?;
     }
-    let Some((kind, name)) = subject(invocation) else { return Ok(()) };
-    // The command itself reports a resource that does not exist.
-    let Some(owner) = find_owner(kind, &name, context, cli.timeout_s).await? else { return Ok(()) };
-    let description = selection.owner.get_or_init(|| match owner.id.as_str() {
+    let Some((kind, names)) = subjects(invocation) else { return Ok(()) };
+    for name in names {
+        // The command itself reports a resource that does not exist.
+        if let Some(owner) = find_owner(kind, &name, context.clone(), cli.timeout_s).await? {
+            check_owner(invocation, &name, &owner)?;
+        }
+    }
+    Ok(())
+}
+
+fn check_owner(invocation: &Invocation<'_>, name: &str, owner: &Project) -> Result<()> {
+    let description = match owner.id.as_str() {
         "" => "no project".to_owned(),
         id => format!("project {}", name_or_id(&owner.name, id)),
-    });
+    };
+    current().owner.get_or_init(|| description.clone());
     let is_first_assignment = owner.id.is_empty() && invocation.path == "dns zone assign";
     if includes(&owner.id, &owner.name) || is_first_assignment {
         return Ok(());

@@ -4,6 +4,7 @@
 //! therefore copies only missing, changed or unreadable objects.
 
 mod bucket;
+mod differences;
 mod keys;
 mod plan;
 mod route;
@@ -17,13 +18,13 @@ use indicatif::HumanBytes;
 use lightningstor_client::{Account, Pages, S3, Trusted};
 use photon_runtime::{
     operator::Misuse,
-    output::{Output, Row},
+    output::{Output, Row, remark},
 };
 use serde::Serialize;
 
 use self::route::Route;
 use super::{local_cloud::Cloud, open, progress::Progress, secrets};
-use crate::connect::LightningStor;
+use crate::{connect::LightningStor, selection::hint};
 
 /// The source S3 service and the buckets to import.
 #[derive(Debug, Args)]
@@ -165,13 +166,18 @@ pub(super) async fn run(
     let progress = Progress::new(None);
     let import_all = async {
         let mut rows = Vec::new();
-        for route in import.routes(&source).await? {
-            rows.push(Box::pin(bucket::import(&route, &import, &source, &cloud.s3, &progress)).await);
+        let routes = import.routes(&source).await?;
+        for route in &routes {
+            rows.push(Box::pin(bucket::import(route, &import, &source, &cloud.s3, &progress)).await);
         }
-        Ok::<_, anyhow::Error>(rows)
+        let differences = Box::pin(differences::describe(&routes, &source, &cloud.s3)).await;
+        Ok::<_, anyhow::Error>((rows, differences))
     };
-    let rows = cloud.run_with_cleanup(progress.display_during(import_all)).await?;
+    let (rows, differences) = cloud.run_with_cleanup(progress.display_during(import_all)).await?;
     output.rows(&rows)?;
+    if let Some(differences) = differences {
+        remark(&hint::qualify(&differences));
+    }
     match rows.iter().filter(|row| !row.complete).count() {
         0 => Ok(()),
         missing => Err(Incomplete { missing, all: rows.len() }.into()),

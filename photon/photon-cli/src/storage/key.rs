@@ -75,9 +75,10 @@ struct KeyOptions {
     /// Never let the key destroy a version, for backup clients. The bucket must have versioning on.
     #[arg(long, requires = "bucket", conflicts_with = "read_only")]
     append_only: bool,
-    /// Allow only the objects of this bucket.
+    /// Allow only the objects of this bucket. Several names, or patterns such as 'logs-*', select buckets of
+    /// the key's project. Repeat the option, or separate them with commas.
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
-    bucket: Option<String>,
+    bucket: Vec<String>,
     /// Allow only object keys with this prefix, e.g. uploads/.
     #[arg(long, requires = "bucket", value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
@@ -198,7 +199,11 @@ impl Row for KeyRow {
         let scope = match (self.is_scoped, self.bucket.as_str()) {
             (false, _) => "project".to_owned(),
             (true, "") => "all buckets".to_owned(),
-            (true, bucket) => format!("{bucket}/{}*", self.prefix),
+            (true, buckets) => {
+                let scopes: Vec<_> =
+                    buckets.split(',').map(|bucket| format!("{bucket}/{}*", self.prefix)).collect();
+                scopes.join(", ")
+            }
         };
         let expires = match self.expires_unix_ms {
             None => "never".to_owned(),
@@ -262,18 +267,18 @@ async fn create(client: &LightningStor, create: Create, output: Output) -> Resul
         let request = client.request(CreateAppendOnlyKeyRequest {
             project,
             comment,
-            bucket: bucket.unwrap_or_default(),
+            bucket: bucket.join(","),
             prefix: prefix.unwrap_or_default(),
             lifetime_s: expires_in.unwrap_or_default().as_secs(),
         });
         let response = ProtectionClient::new(client.channel()).create_append_only_key(request).await;
         CreatedKey::new(client, response.context("could not create an append-only key")?.into_inner())
-    } else if is_read_only || bucket.is_some() || expires_in.is_some() {
+    } else if is_read_only || !bucket.is_empty() || expires_in.is_some() {
         let request = client.request(CreateScopedAccessKeyRequest {
             project,
             comment,
             is_read_only,
-            bucket: bucket.unwrap_or_default(),
+            bucket: bucket.join(","),
             prefix: prefix.unwrap_or_default(),
             lifetime_s: expires_in.unwrap_or_default().as_secs(),
         });
@@ -296,7 +301,7 @@ async fn import(client: &LightningStor, Import { id, secret_key_file, options }:
         comment: options.comment,
         is_read_only: options.read_only,
         is_append_only: options.append_only,
-        bucket: options.bucket.unwrap_or_default(),
+        bucket: options.bucket.join(","),
         prefix: options.prefix.unwrap_or_default(),
         lifetime_s: options.expires_in.unwrap_or_default().as_secs(),
     });

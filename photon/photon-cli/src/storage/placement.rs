@@ -1,10 +1,10 @@
-//! `photon storage status` and `photon storage scheme`: capacity and redundancy of the data on the disks.
+//! `photon storage status`, `scheme` and `copies`: capacity and redundancy of the data on the disks.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use indicatif::{HumanBytes, HumanDuration};
-use lightningstor_proto::v1::{GetStorageStatusRequest, SetSchemeRequest, StorageStatus};
+use lightningstor_proto::v1::{GetStorageStatusRequest, SetCopiesRequest, SetSchemeRequest, StorageStatus};
 use photon_runtime::output::{Output, line};
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ use crate::{
     vm::details::detail_lines,
 };
 
-const OLDER_SERVER: &str = "LightningSTOR runs an older version without this command; upgrade all nodes. \
+pub(super) const OLDER_SERVER: &str = "LightningSTOR runs an older version without this command; upgrade all nodes. \
     Until then, see: photon storage disk list";
 
 /// Arguments of `photon storage scheme`.
@@ -27,6 +27,38 @@ pub(crate) struct Scheme {
     /// Accept that stored objects will survive fewer failures than they do now.
     #[arg(long)]
     reduce_redundancy: bool,
+}
+
+/// Arguments of `photon storage copies`.
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("choice").required(true))]
+pub(crate) struct Copies {
+    /// Keep this many copies, however little space that leaves.
+    #[arg(long, group = "choice", value_name = "COPIES", value_parser = clap::value_parser!(u32).range(2..=3))]
+    at_least: Option<u32>,
+    /// Keep no more than this many copies, and use the space of all disks. This holds until you change it.
+    #[arg(long, group = "choice", value_name = "COPIES", value_parser = clap::value_parser!(u32).range(1..=3))]
+    at_most: Option<u32>,
+    /// Add a copy whenever a fifth of the free space remains, as in a new cloud.
+    #[arg(long, group = "choice")]
+    auto: bool,
+    /// Accept that stored objects will survive fewer failures than they do now.
+    #[arg(long, conflicts_with_all = ["at_least", "auto"])]
+    reduce_redundancy: bool,
+}
+
+/// Runs `photon storage copies`.
+pub(crate) async fn set_copies(args: Copies, client: &LightningStor) -> Result<()> {
+    let request = SetCopiesRequest {
+        at_least: args.at_least.unwrap_or_default(),
+        at_most: args.at_most.unwrap_or_default(),
+        reduces_redundancy: args.reduce_redundancy,
+    };
+    let response = client.placement().set_copies(client.request(request)).await;
+    let copies = if_supported(response).context("could not change the copies")?.context(OLDER_SERVER)?.copies;
+    let noun = if copies == 1 { "copy" } else { "copies" };
+    let rise = if args.auto { ", and more once they fit" } else { "" };
+    Ok(report(&format!("objects keep {copies} {noun}{rise}; to follow the change: photon storage status"))?)
 }
 
 /// Runs `photon storage scheme`.
@@ -67,6 +99,8 @@ fn to_json(status: &StorageStatus) -> Value {
         "remaining_s": status.remaining_s,
         "maintenance_addresses": status.maintenance_addresses,
         "warnings": status.warnings,
+        "copies": status.copies,
+        "copies_max": status.copies_max,
     })
 }
 
@@ -74,6 +108,12 @@ fn describe(status: &StorageStatus) -> Vec<(&'static str, String)> {
     let size = |bytes| HumanBytes(bytes).to_string();
     let scheme = match status.active_scheme == status.scheme {
         true => status.scheme.clone(),
+        false if status.copies_max > 0 && status.copies_max < 3 => {
+            format!(
+                "{} (limited to {}, too few for {})",
+                status.active_scheme, status.copies_max, status.scheme
+            )
+        }
         false => {
             format!("{} (too few {}s for {})", status.active_scheme, status.failure_domain, status.scheme)
         }
@@ -93,6 +133,12 @@ fn describe(status: &StorageStatus) -> Vec<(&'static str, String)> {
         ("degraded", size(status.degraded_bytes)),
         ("moving", size(status.moving_bytes)),
     ];
+    if status.copies_max > 0 {
+        lines.push((
+            "copies",
+            format!("at most {}; to lift the limit: photon storage copies --auto", status.copies_max),
+        ));
+    }
     if status.degraded_bytes > 0 || status.moving_bytes > 0 {
         let estimate = match status.remaining_s {
             Some(seconds) => format!("about {}", HumanDuration(Duration::from_secs(seconds))),

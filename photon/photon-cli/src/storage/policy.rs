@@ -10,17 +10,24 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use clap::Subcommand;
+use clap::{Subcommand, builder::NonEmptyStringValueParser};
 use lightningstor_client::{ObjectRef, S3, S3Error};
-use lightningstor_proto::v1::SetBucketAclsRequest;
+use lightningstor_proto::v1::{SetBucketAclsRequest, SetMinioDefaultsRequest};
 use photon_runtime::{
     output::{line, remark},
     read_text,
 };
 use serde_json::{Map, Value, json};
 
-use super::local_cloud::{Cloud, with_s3};
-use crate::{connect::LightningStor, outcome::report, selection::hint};
+use super::{
+    local_cloud::{Cloud, with_s3},
+    without_byte_order_mark,
+};
+use crate::{
+    connect::{LightningStor, if_supported},
+    outcome::report,
+    selection::hint,
+};
 
 /// S3 subresource names.
 const POLICY: &str = "policy";
@@ -62,16 +69,36 @@ pub(crate) enum PolicyCommand {
     Acls {
         /// Bucket name.
         bucket: String,
-        /// off: reject and ignore ACLs. private: allow grants to projects. public: also allow grants to
-        /// everyone.
-        #[arg(value_parser = ["off", "private", "public"])]
+        /// off: reject and ignore ACLs. ignored: accept uploads with an ACL, and drop it. private: allow grants
+        /// to projects. public: also allow grants to everyone.
+        #[arg(value_parser = ["off", "ignored", "private", "public"])]
         mode: String,
     },
+    /// Accept what MinIO accepts: uploads with an ACL, which is dropped, and public policies. No object
+    /// becomes public.
+    Minio(Minio),
     /// Undo `public` and block public access, as in a new bucket.
     Private {
         /// Bucket name.
         bucket: String,
     },
+}
+
+/// Arguments of `photon storage policy minio`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Minio {
+    /// Bucket names.
+    #[arg(value_name = "BUCKET", required_unless_present = "new_buckets", value_parser = NonEmptyStringValueParser::new())]
+    buckets: Vec<String>,
+    /// Also change the buckets that the project creates from now on.
+    #[arg(long)]
+    new_buckets: bool,
+    /// Let browsers send requests from any origin, unless a bucket has CORS rules.
+    #[arg(long)]
+    any_origin: bool,
+    /// Return to the defaults of S3, which block public policies.
+    #[arg(long, conflicts_with = "any_origin")]
+    off: bool,
 }
 
 /// Rejects wildcards and policy variables, which would grant more access than requested.
@@ -128,6 +155,7 @@ pub(super) async fn run(command: PolicyCommand, client: &LightningStor, context:
                 .with_context(|| format!("could not configure ACLs for bucket {bucket}"))?;
             Ok(report(&format!("ACLs of {bucket}: {mode}"))?)
         }
+        PolicyCommand::Minio(args) => set_minio_defaults(args, client).await,
         PolicyCommand::Private { bucket } => {
             let error_context = format!("bucket {bucket} was not made private");
             let operation = async |s3: &S3| make_private(s3, &bucket).await;
@@ -137,9 +165,29 @@ pub(super) async fn run(command: PolicyCommand, client: &LightningStor, context:
     }
 }
 
+async fn set_minio_defaults(args: Minio, client: &LightningStor) -> Result<()> {
+    let defaults = if args.off { "S3" } else { "MinIO" };
+    // The empty name stands for new buckets.
+    for bucket in args.buckets.into_iter().chain(args.new_buckets.then(String::new)) {
+        let subject = if bucket.is_empty() { "new buckets".to_owned() } else { bucket.clone() };
+        let request = SetMinioDefaultsRequest {
+            bucket,
+            project: client.project.clone(),
+            allows_any_origin: args.any_origin,
+            is_cancelled: args.off,
+        };
+        let response = client.buckets().set_minio_defaults(client.request(request)).await;
+        let response = if_supported(response).with_context(|| format!("could not configure {subject}"))?;
+        response.context("LightningSTOR runs an older version without this command; upgrade all nodes")?;
+        report(&format!("{subject}: the defaults of {defaults}"))?;
+    }
+    Ok(())
+}
+
 fn read(file: &Path) -> Result<String> {
     let text = if file == Path::new(STDIN) { io::read_to_string(io::stdin()) } else { read_text(file) };
-    text.with_context(|| format!("{} cannot be read", file.display()))
+    let text = text.with_context(|| format!("{} cannot be read", file.display()))?;
+    Ok(without_byte_order_mark(&text).to_owned())
 }
 
 /// Allows anonymous reads under `prefix`. Returns the public URL, and whether other statements also grant

@@ -179,17 +179,20 @@ const AccessKeys = () =>
   });
 
 /** @type {(id: string) => Action} */
-export const removeDisk = (id) =>
-  deletion(id, photon("storage disk remove", [id], UNSCOPED), () => storage.call("Disks/RemoveDisk", { id }), {
-    label: "Remove",
-    isGlobal: true,
-    isBulk: false,
-    text: "Only for a disk that is empty or gone for good.",
-  });
+export const removeDisk = (id) => ({
+  label: "Remove",
+  subject: id,
+  danger: true,
+  isGlobal: true,
+  text: "Only for a disk that is empty or gone for good. It stays out until you add it again.",
+  fields: [{ name: "loses", label: "Remove it even if objects would be lost", type: "checkbox" }],
+  command: ({ loses }) => photon("storage disk remove", [id], { ...UNSCOPED, "accept-data-loss": loses }),
+  run: ({ loses }) => storage.call("Disks/RemoveDisk", { id, accepts_data_loss: loses }),
+});
 
 /** @param {Store.Disk} disk */
-function diskHealth({ state, failure, warnings }) {
-  const word = fromEnum(state, "DISK_STATE");
+function diskHealth({ state, is_standby, failure, warnings }) {
+  const word = is_standby && state === "DISK_STATE_USED" ? "standby" : fromEnum(state, "DISK_STATE");
   const detail = [failure, ...warnings].filter(Boolean).join("; ");
   if (failure || word === "failed") return badge(word === "used" ? "not writable" : word, "bad", detail);
   return badge(word, word === "used" && !detail ? "good" : "warn", detail);
@@ -219,6 +222,7 @@ const diskTable = () =>
     columns: {
       Disk: ({ id }) => mono(id),
       Address: ({ address }) => address,
+      Folder: ({ folder }) => mono(folder),
       State: diskHealth,
       Usage: (disk) =>
         disk.used_bytes && meter("Usage", disk.used_bytes, Number(disk.used_bytes) + Number(disk.free_bytes), bytes),

@@ -26,8 +26,9 @@ use anyhow::{Context as _, Result, ensure};
 
 pub(super) use self::{
     applications::{
-        applications_work_with_scoped_keys_acls_and_proxies, clients_of_minio_work_unchanged,
-        import_keeps_protection_and_replaces_lost_data, newer_objects_are_recovered_after_a_restore,
+        applications_work_with_scoped_keys_acls_and_proxies, browsers_mc_and_s3cmd_work_after_an_import,
+        clients_of_minio_work_unchanged, import_keeps_protection_and_replaces_lost_data,
+        newer_objects_are_recovered_after_a_restore,
         no_event_is_lost_when_the_receiver_or_the_server_is_killed,
         objects_are_restored_after_losing_all_disks, one_bucket_is_restored_with_every_kind_of_object,
         replication_protects_the_target, replication_to_minio_converges_after_kills,

@@ -15,6 +15,10 @@ pub(super) async fn full_nodes_refuse_uploads_and_keep_objects_redundant(run: Ru
     run_case(run, "full_nodes").await
 }
 
+pub(super) async fn small_node_joins_without_harm_and_removals_keep_last_copies(run: Run) -> Result<()> {
+    run_case(run, "unequal_disks").await
+}
+
 pub(super) async fn nearly_full_storage_survives_outages_replacements_and_drains(run: Run) -> Result<()> {
     run_case(run, "repairs").await
 }

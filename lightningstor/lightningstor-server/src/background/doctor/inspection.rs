@@ -56,6 +56,7 @@ pub(super) struct Inspection {
     /// For each disk, the number of objects whose shards it lacks.
     pub(super) missing_by_disk: BTreeMap<DiskId, u64>,
     pub(super) unreadable: u64,
+    pub(super) unreadable_bytes: u64,
     /// The first unreadable objects, up to `NAMED_MAX`.
     pub(super) lost: Vec<LostObject>,
     /// Objects that can be read, but tolerate fewer losses than they should.
@@ -75,6 +76,7 @@ pub(super) struct OldUploads {
 struct ObjectHealth {
     path: String,
     version: VersionId,
+    bytes: u64,
     is_lost: bool,
     lacks_disks: bool,
     /// The disks that lack a shard of the object, and whether the cause is known.
@@ -118,6 +120,7 @@ impl Inspection {
             ended_uploads: HashSet::new(),
             missing_by_disk: BTreeMap::new(),
             unreadable: 0,
+            unreadable_bytes: 0,
             lost: Vec::new(),
             degraded: 0,
             uploads: OldUploads::default(),
@@ -161,7 +164,15 @@ impl Inspection {
             return;
         }
         let missing_shards = BTreeMap::new();
-        self.objects.push(ObjectHealth { path, version, is_lost: false, lacks_disks: false, missing_shards });
+        let bytes = head.summary.bytes;
+        self.objects.push(ObjectHealth {
+            path,
+            version,
+            bytes,
+            is_lost: false,
+            lacks_disks: false,
+            missing_shards,
+        });
         for (first, blocks) in runs {
             for number in 0..blocks {
                 if self.blocks.len() == BLOCKS_MAX {
@@ -207,6 +218,7 @@ impl Inspection {
             return;
         }
         self.unreadable += 1;
+        self.unreadable_bytes += object.bytes;
         if self.lost.len() < NAMED_MAX {
             self.lost.push(LostObject { path: object.path, version: object.version });
         }

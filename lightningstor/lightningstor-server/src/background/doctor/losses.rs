@@ -3,10 +3,12 @@
 //! The leader checks after the disks or their placement change, and any process after one of its reads
 //! fails. No data is read: a shard counts if it is present and not known to be damaged. The check repeats
 //! until no object is lost.
+//!
+//! The leader stores its result, for the storage status and the removal of disks.
 
 use std::time::Duration;
 
-use lightningstor_proto::v1::UnreadableObject;
+use lightningstor_extents::DiskId;
 use metadata_store::StoreError;
 use photon_dial::next_tick;
 use photon_runtime::{errors::chain, health::Condition};
@@ -15,6 +17,7 @@ use tokio::{sync::watch, time::Instant};
 use super::{Doctor, inspection::Inspection, inventory::Inventory, names::resolve_names, probe::Probe};
 use crate::{
     background::throttle::Throttle,
+    metadata::{keys, records::LossesRecord},
     storage::blocks::{Block, Blocks},
 };
 
@@ -24,7 +27,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 /// A check is followed by a pause of this many times its duration. If it found losses, a disk that returns
 /// ends the pause.
 const PAUSE_FACTOR: u32 = 10;
-const FIX: &str = "list them with `photon storage doctor`; bring back their disks, delete them, or run: \
+pub(crate) const LOSSES_FIX: &str = "list them with `photon storage doctor`; bring back their disks, delete them, or run: \
                    photon restore BACKUP --bucket NAME";
 
 impl Doctor {
@@ -47,6 +50,7 @@ impl Doctor {
         let mut checked_at = Instant::now();
         let mut paused_until = checked_at;
         let mut is_pending = false;
+        let mut published = LossesRecord::default();
         loop {
             next_tick(POLL_INTERVAL).await;
             let view = self.disks.cluster().view();
@@ -55,36 +59,75 @@ impl Doctor {
             }
             let is_responsive = |disk: &_| !self.disks.is_unresponsive(*disk);
             let disks: Vec<_> = view.readable_disks().filter(is_responsive).collect();
+            let is_leader = *leadership.borrow();
+            let stored: LossesRecord = self.disks.cluster().cached(keys::LOSSES).unwrap_or_default();
+            if is_leader {
+                self.forget_returned_disks(&stored, &disks).await;
+            }
             let may_have_recovered = is_pending && disks.iter().any(|disk| !checked_disks.contains(disk));
             if Instant::now() < paused_until && !may_have_recovered {
                 continue;
             }
             let has_changed = disks != checked_disks || Some(view.placement_version) != checked_version;
-            let is_due = has_changed || checked_at.elapsed() > CHECK_INTERVAL;
-            is_pending |= blocks.take_failed_read() || is_due && *leadership.borrow();
+            let is_due = has_changed || stored != published || checked_at.elapsed() > CHECK_INTERVAL;
+            is_pending |= blocks.take_failed_read() || is_due && is_leader;
             if !is_pending {
                 continue;
             }
+            let absent = view.ids.iter().filter(|disk| !disks.contains(disk));
+            let absent_disks = absent.map(ToString::to_string).collect();
             checked_disks = disks;
             checked_version = Some(view.placement_version);
             checked_at = Instant::now();
-            match Box::pin(self.describe_losses()).await {
-                Ok(Some(problem)) => notice.warn(problem, FIX),
-                Ok(None) => {
-                    notice.ok();
-                    is_pending = false;
-                }
+            let losses = match Box::pin(self.find_losses()).await {
+                Ok(losses) => LossesRecord { absent_disks, ..losses },
                 Err(error) => {
                     tracing::debug!(error = %chain(&error), "could not check for lost objects");
                     continue;
                 }
+            };
+            match losses.problem() {
+                Some(problem) => notice.warn(problem, LOSSES_FIX),
+                None => {
+                    notice.ok();
+                    is_pending = false;
+                }
+            }
+            if is_leader {
+                self.publish(&losses).await;
+                published = losses;
             }
             let duration = checked_at.elapsed().saturating_sub(self.recheck_delay);
             paused_until = Instant::now() + duration * PAUSE_FACTOR;
         }
     }
 
-    async fn describe_losses(&self) -> Result<Option<String>, StoreError> {
+    /// A disk that has returned may get the only copy of new objects, before the next check ends.
+    async fn forget_returned_disks(&self, stored: &LossesRecord, responding: &[DiskId]) {
+        let mut losses = stored.clone();
+        losses.absent_disks.retain(|absent| responding.iter().all(|disk| disk.to_string() != *absent));
+        if losses != *stored {
+            self.publish(&losses).await;
+        }
+    }
+
+    /// A failure leads to another check, because the stored result then differs.
+    async fn publish(&self, losses: &LossesRecord) {
+        let cluster = self.disks.cluster();
+        let result = match cluster.get::<LossesRecord>(keys::LOSSES).await {
+            Ok((stored, _)) if stored.clone().unwrap_or_default() == *losses => return,
+            Ok((_, version)) if *losses == LossesRecord::default() => {
+                cluster.delete(keys::LOSSES, version).await
+            }
+            Ok((_, version)) => cluster.put(keys::LOSSES, version, losses).await,
+            Err(error) => Err(error),
+        };
+        if let Err(error) = result {
+            tracing::debug!(error = %chain(&error), "could not store the lost objects");
+        }
+    }
+
+    async fn find_losses(&self) -> Result<LossesRecord, StoreError> {
         let mut probe = Probe::new(self.disks.clone(), None);
         probe.load_known_damage().await;
         let progress = watch::Sender::default();
@@ -92,10 +135,21 @@ impl Doctor {
         let mut empty_batch = Inventory::new(&self.disks).next(0).await;
         self.mark_references(&mut empty_batch, Some(&mut inspection)).await?;
         let names = resolve_names(&self.store, &inspection.lost).await?;
-        let Some(UnreadableObject { bucket, .. }) = names.first() else { return Ok(None) };
-        Ok(Some(match inspection.unreadable {
+        Ok(LossesRecord {
+            objects: inspection.unreadable,
+            bytes: inspection.unreadable_bytes,
+            buckets: names.into_iter().map(|object| object.bucket).collect(),
+            ..LossesRecord::default()
+        })
+    }
+}
+
+impl LossesRecord {
+    pub(crate) fn problem(&self) -> Option<String> {
+        let bucket = self.buckets.first()?;
+        Some(match self.objects {
             1 => format!("1 object in bucket {bucket} cannot be read"),
             count => format!("{count} objects cannot be read, the first in bucket {bucket}"),
-        }))
+        })
     }
 }

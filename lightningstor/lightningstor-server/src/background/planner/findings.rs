@@ -4,8 +4,8 @@ use lightningstor_proto::v1::PlacementFinding as Finding;
 use photon_runtime::advice::{Fix, FixKind};
 
 use crate::storage::{
-    placement::{Health, Obstacle},
-    survey::Survey,
+    placement::{Health, Obstacle, State},
+    survey::{COPIES_FINDING, Survey},
 };
 
 const DEGRADED: &str = "objects-degraded";
@@ -13,7 +13,8 @@ const UNPROTECTED: &str = "objects-unprotected";
 const HEADROOM: &str = "storage-headroom";
 const FULL: &str = "storage-full";
 const SCHEME: &str = "storage-scheme";
-pub(super) const KINDS: [&str; 5] = [DEGRADED, UNPROTECTED, HEADROOM, FULL, SCHEME];
+const AWAY: &str = "disk-away";
+pub(super) const KINDS: [&str; 7] = [DEGRADED, UNPROTECTED, HEADROOM, FULL, SCHEME, COPIES_FINDING, AWAY];
 
 /// The warning about headroom comes when a rebuild of this percentage of the data would not fit.
 const HEADROOM_DATA_PERCENT: u64 = 110;
@@ -27,12 +28,31 @@ fn finding(kind: &str, problem: &str, fix: &str) -> Finding {
 /// Returns the change that a finding suggests.
 pub(super) fn fix_of(finding: &Finding) -> Option<Fix> {
     let scheme = Some(&finding.fix_scheme).filter(|scheme| !scheme.is_empty());
-    let fix = Fix::from_parts(finding.fix_kind.clone(), []).with_optional("scheme", scheme);
+    let disk = Some(&finding.fix_disk).filter(|disk| !disk.is_empty());
+    let fix = Fix::from_parts(finding.fix_kind.clone(), [])
+        .with_optional("scheme", scheme)
+        .with_optional("disk", disk);
     (!fix.kind.is_empty()).then_some(fix)
 }
 
 pub(crate) fn findings(survey: &Survey, health: &Health) -> Vec<Finding> {
-    [redundancy(survey, health), space(survey), scheme(survey)].into_iter().flatten().collect()
+    let findings =
+        [redundancy(survey, health), space(survey), scheme(survey), survey.copies_advice(), away(survey)];
+    findings.into_iter().flatten().collect()
+}
+
+/// An offline disk keeps the promise from rising, and records of deleted data from ending. A node that has a
+/// disk in service reports its missing ones itself.
+fn away(Survey { view, model, .. }: &Survey) -> Option<Finding> {
+    let is_offline = |disk: &usize| model.topology.members()[*disk].state == State::Offline;
+    let is_node_offline = |disk: &usize| view.disks_at(view.address_of(*disk)).iter().all(is_offline);
+    let disk = (0..view.ids.len()).filter(is_offline).find(is_node_offline)?;
+    let id = view.ids[disk];
+    let problem = format!("{} at {} does not respond", view.name(id), view.address_of(disk));
+    let fix = FixKind::RemoveDisk.fix().with("disk", id);
+    let advice = format!("start its node, or, if that is gone: {fix}");
+    let fix_kind = FixKind::RemoveDisk.name().to_owned();
+    Some(Finding { fix_kind, fix_disk: id.to_string(), ..finding(AWAY, &problem, &advice) })
 }
 
 fn redundancy(Survey { model, .. }: &Survey, health: &Health) -> Option<Finding> {
@@ -42,7 +62,10 @@ fn redundancy(Survey { model, .. }: &Survey, health: &Health) -> Option<Finding>
     let problem = "some objects are degraded: they survive fewer failures than their scheme promises";
     let add_space =
         "add disks to the nodes that are full (photon storage disk list), add a node, or delete objects";
-    Some(if model.disks.iter().any(|disk| !disk.responds() || disk.is_unwritable) {
+    let mut disks = model.topology.members().iter().zip(&model.disks);
+    let lacks_disk =
+        disks.any(|(member, disk)| !member.is_standby && (!disk.responds() || disk.is_unwritable));
+    Some(if lacks_disk {
         finding(
             DEGRADED,
             problem,
@@ -65,18 +88,28 @@ fn redundancy(Survey { model, .. }: &Survey, health: &Health) -> Option<Finding>
     })
 }
 
-fn space(Survey { view, model, .. }: &Survey) -> Option<Finding> {
+fn space(survey: &Survey) -> Option<Finding> {
+    let Survey { view, model, .. } = survey;
     let fix = "add a disk or a node, or delete objects; `photon storage disk list` shows the free space";
     if model.usable_bytes() < USABLE_BYTES_MIN
         && model.disks.iter().any(|disk| disk.responds() && !disk.is_unwritable)
     {
-        return Some(finding(FULL, "the object storage is full: too few nodes have space for uploads", fix));
+        return Some(match model.space_tradeoff().map(|tradeoff| survey.describe(tradeoff)) {
+            Some(advice) => {
+                finding(FULL, &format!("the object storage is full: {}", advice.problem), &advice.fix)
+            }
+            None => finding(FULL, "the object storage is full: too few nodes have space for uploads", fix),
+        });
+    }
+    // A sole copy cannot be rebuilt, however much space there is.
+    if model.topology.promise().copies == 1 {
+        return None;
     }
     let disk = model.find_unaffordable_loss(HEADROOM_DATA_PERCENT)?;
-    let domain = if model.topology.is_single_node() {
-        format!("disk {}", view.ids[disk])
-    } else {
+    let domain = if model.topology.spans_nodes() {
         format!("the node at {}", view.address_of(disk))
+    } else {
+        view.name(view.ids[disk])
     };
     let problem =
         format!("after the loss of {domain}, the rebuild of its objects would not fit, or only just");

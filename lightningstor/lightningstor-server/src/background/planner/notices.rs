@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::findings::{KINDS, fix_of};
-use crate::storage::disks::Disks;
+use crate::storage::{disks::Disks, survey::COPIES_FINDING};
 
 /// A finding is reported once it has lasted this long, because a write in flight looks degraded too.
 const CONFIRMATION_DELAY: Duration = Duration::from_secs(2);
@@ -37,6 +37,8 @@ impl Confirmation {
             findings.retain(|finding| {
                 let found_at = self.0.entry(finding.kind.clone()).or_insert_with(Instant::now);
                 found_at.elapsed() >= CONFIRMATION_DELAY
+                    // A joining process reports this one at once.
+                    || finding.kind == COPIES_FINDING
                     || reported.iter().any(|other| other.kind == finding.kind)
             });
             std::mem::replace(reported, findings.clone()) != findings

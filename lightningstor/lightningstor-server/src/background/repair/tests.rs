@@ -16,7 +16,7 @@ use super::{Pass, Repair};
 use crate::{
     metadata::{
         keys,
-        records::{DiskRecord, DiskState},
+        records::{DiskRecord, DiskState, FolderRecord},
     },
     storage::{
         blocks::{Block, BlockError},
@@ -329,13 +329,61 @@ async fn erasure_coded_write_falls_back_to_replicas() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mirror_with_full_disk_rejects_writes() {
-    let cluster = TestCluster::with_full_disk(2, ErasureCode::Copies, 1).await;
+    let cluster = TestCluster::new(2, ErasureCode::Copies).await;
     cluster.settled().await;
+    let cluster = cluster.restart_with_full_disk(2, ErasureCode::Copies, Some(1)).await;
     let (block, data) = new_block(ErasureCode::Copies, 9_000);
     assert!(matches!(cluster.blocks.write(block, &data).await, Err(BlockError::Full)));
     assert!(
         crate::background::health::warnings(cluster.blocks.disks(), cluster.id(1))[0].starts_with("is full")
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_new_disk_stays_a_standby() {
+    let cluster = TestCluster::new(1, ErasureCode::Copies).await;
+    cluster.settled().await;
+
+    let cluster = cluster.restart_with_full_disk(2, ErasureCode::Copies, Some(1)).await;
+    cluster.settled().await;
+
+    cluster.check(&write_blocks(&cluster, 5, 79).await).await;
+    let advice = cluster.survey().await.copies_advice().unwrap();
+    assert!(
+        advice.problem.contains(&cluster.id(1).to_string()) && advice.problem.contains("disk-1"),
+        "{advice:?}"
+    );
+    assert!(advice.fix.contains("--at-least 2") && advice.fix.contains("--at-most 1"), "{advice:?}");
+}
+
+/// The records of an earlier release have neither folders nor a promise.
+#[tokio::test(flavor = "multi_thread")]
+async fn upgraded_cloud_keeps_the_promise_of_its_disks() {
+    let cluster = TestCluster::new(1, ErasureCode::Copies).await;
+    let cluster = cluster.restart_with_full_disk(2, ErasureCode::Copies, Some(1)).await;
+    assert_eq!(cluster.survey().await.model.topology.promise().copies, 1);
+    let records = cluster.blocks.disks().cluster();
+    let key = keys::folder(cluster.id(1));
+    let (_, version) = records.get::<FolderRecord>(&key).await.unwrap();
+    assert!(records.delete(&key, version).await.unwrap());
+    cluster.wait_for_view(|view| view.promise.is_none() && view.topology.promise().copies == 2).await;
+
+    let cluster = cluster.restart_with_full_disk(2, ErasureCode::Copies, Some(1)).await;
+
+    cluster.wait_for_view(|view| view.promise.as_ref().is_some_and(|promise| promise.copies == 2)).await;
+    assert!(cluster.survey().await.copies_advice().unwrap().fix.contains("--at-most 1 --reduce-redundancy"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disk_without_a_record_joins_with_its_data() {
+    let cluster = TestCluster::new(1, ErasureCode::Copies).await;
+    cluster.settled().await;
+    let written_blocks = write_blocks(&cluster, 5, 79).await;
+    cluster.blocks.disks().cluster().change_disk(cluster.id(0), |_record| None).await.unwrap();
+
+    let cluster = cluster.restart(1, ErasureCode::Copies).await;
+
+    cluster.check(&written_blocks).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,21 +1,28 @@
-//! Restrictions on keys that are scoped to a bucket or prefix. They cannot change the bucket's settings,
+//! Restrictions on keys that are scoped to buckets or a prefix. They cannot change a bucket's settings,
 //! since a policy or lifecycle rule would reach beyond the scope.
 
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use super::{RequestInfo, actions};
-use crate::{catalog::Bucket, objects::BucketSettings as _};
+use crate::{catalog::Bucket, metadata::records::KeyScope, objects::BucketSettings as _};
 
 /// Checks a bucket, and an object if one is named.
 pub(super) fn check_resource(request_info: &RequestInfo<'_>, bucket: &str, key: Option<&str>) -> S3Result {
-    require(request_info, |allowed_bucket, prefix| {
-        bucket == allowed_bucket && key.is_none_or(|key| key.starts_with(prefix))
+    require(request_info, |scope| {
+        scope.selects(bucket) && key.is_none_or(|key| key.starts_with(&scope.prefix))
+    })
+}
+
+/// A list or pattern selects only buckets of the key's project, because any project can take a matching name.
+pub(super) fn check_project(request_info: &RequestInfo<'_>, bucket: &Bucket) -> S3Result {
+    require(request_info, |scope| {
+        !scope.has_bucket_list() || request_info.identity.project() == Some(&bucket.record.project)
     })
 }
 
 /// Checks an operation on the bucket itself.
 pub(super) fn check_bucket_operation(request_info: &RequestInfo<'_>, operation: &str) -> S3Result {
-    require(request_info, |_, prefix| match operation {
+    require(request_info, |KeyScope { prefix, .. }| match operation {
         "ListObjects" | "ListObjectsV2" | "ListObjectVersions" | "ListMultipartUploads" => {
             request_info.parameter("prefix").unwrap_or_default().starts_with(prefix)
         }
@@ -68,12 +75,12 @@ pub(super) fn check_action(request_info: &RequestInfo<'_>, action: &str) -> S3Re
     Ok(())
 }
 
-fn require(request_info: &RequestInfo<'_>, is_allowed: impl FnOnce(&str, &str) -> bool) -> S3Result {
+fn require(request_info: &RequestInfo<'_>, is_allowed: impl FnOnce(&KeyScope) -> bool) -> S3Result {
     match request_info.identity.bucket_scope() {
-        Some((bucket, prefix)) if !is_allowed(bucket, prefix) => {
+        Some(scope) if !is_allowed(scope) => {
             let message = format!(
                 "Access Denied: this access key is limited to objects under {:?}",
-                format!("{bucket}/{prefix}")
+                format!("{}/{}", scope.bucket.as_deref().unwrap_or_default(), scope.prefix)
             );
             Err(S3Error::with_message(S3ErrorCode::AccessDenied, message))
         }

@@ -122,7 +122,6 @@ fn replacement(
     owner: &str,
     bucket: &BucketRecord,
 ) -> S3Result<Acl> {
-    bucket.ownership.ok_or(ObjectError::AclsDisabled)?;
     match (acl_from_headers(headers, owner, &bucket.project)?, document) {
         (Some(acl), None) => Ok(acl),
         (None, Some(document)) => acl_from_document(document, owner),
@@ -134,7 +133,9 @@ fn replacement(
 /// The ACL to store with a new object. An anonymous upload belongs to the bucket's project.
 pub(super) fn for_upload(request_info: &RequestInfo<'_>, bucket: &BucketRecord) -> S3Result<Option<Acl>> {
     let owner = match bucket.ownership {
-        None if has_grants(request_info.headers) => return Err(ObjectError::AclsDisabled.into()),
+        None if has_grants(request_info.headers) && !bucket.drops_acls() => {
+            return Err(ObjectError::AclsDisabled.into());
+        }
         None => return Ok(None),
         Some(Ownership::BucketOwnerPreferred)
             if request_info.headers.get(CANNED).is_some_and(|name| name == "bucket-owner-full-control") =>
@@ -248,6 +249,7 @@ pub(super) async fn put_bucket_acl(
 ) -> OperationResult<PutBucketAclOutput> {
     let bucket = authorized_bucket(&request)?;
     let document = request.input.access_control_policy.as_ref();
+    bucket.record.ownership.ok_or(ObjectError::AclsDisabled)?;
     let acl = replacement(&request.headers, document, &bucket.record.project, &bucket.record)?;
     let change = |record: &mut BucketRecord| {
         record.acl = record.accept_acl(acl.clone())?;
@@ -279,9 +281,17 @@ pub(super) async fn put_object_acl(
     let version = request.input.version_id.as_deref();
     let head = versions::head(&codec.objects, &bucket, key, version).await?;
     codec.access.reauthorize(&request, &bucket, ("PutObjectAcl", key, version), &head).await?;
-    let owner = head.details.acl.as_ref().map_or(&bucket.record.project, |acl| &acl.owner);
-    let acl =
-        replacement(&request.headers, request.input.access_control_policy.as_ref(), owner, &bucket.record)?;
-    codec.objects.set_acl(&bucket, key, &head, bucket.record.accept_acl(acl)?).await?;
+    let record = &bucket.record;
+    let owner = record.ownership.and(head.details.acl.as_ref()).map_or(&record.project, |acl| &acl.owner);
+    let acl = replacement(&request.headers, request.input.access_control_policy.as_ref(), owner, record);
+    let acl = match (record.ownership, acl) {
+        (Some(_), acl) => record.accept_acl(acl?)?,
+        // After a copy, s3cmd writes back the ACL that it has read.
+        (None, Ok(acl)) if acl == Acl::private(owner) => None,
+        (None, _) => return Err(ObjectError::AclsDisabled.into()),
+    };
+    if record.ownership.is_some() || head.details.acl.is_some() {
+        codec.objects.set_acl(&bucket, key, &head, acl).await?;
+    }
     Ok(S3Response::new(PutObjectAclOutput::default()))
 }

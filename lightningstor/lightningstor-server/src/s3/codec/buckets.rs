@@ -53,8 +53,15 @@ pub(super) async fn create_bucket(
     refuse_parameters(&request)?;
     let input = &request.input;
     let owner = owner(&request)?;
-    let settings =
-        acls::new_bucket_settings(&request.headers, input.object_ownership.as_ref(), &owner.project)?;
+    let defaults = codec.objects.minio_defaults(&owner.project).await.map_err(ObjectError::from)?;
+    let mut settings = match (defaults, &input.object_ownership) {
+        // MinIO ignores a new bucket's ACL.
+        (Some(_), None) => BucketRecord::default(),
+        (_, ownership) => acls::new_bucket_settings(&request.headers, ownership.as_ref(), &owner.project)?,
+    };
+    if let Some(defaults) = defaults {
+        defaults.apply(&input.bucket, &mut settings)?;
+    }
     // Earlier releases accepted such names, and those buckets keep working.
     if (input.bucket.contains(".-") || input.bucket.contains("-."))
         && codec.objects.catalog.bucket(&input.bucket).await.map_err(ObjectError::from)?.is_none()
@@ -127,9 +134,8 @@ pub(super) async fn list_buckets(
     let owner = owner(&request)?;
     let buckets = codec.objects.buckets(&owner.project).await?.into_iter();
     let identity = RequestInfo::from_request(&request).identity;
-    let buckets = buckets.filter(|bucket| {
-        identity.bucket_scope().is_none_or(|(allowed_bucket, _)| allowed_bucket == bucket.name)
-    });
+    let buckets =
+        buckets.filter(|bucket| identity.bucket_scope().is_none_or(|scope| scope.selects(&bucket.name)));
     let mut buckets = buckets.filter(|bucket| {
         matches_region && bucket.name.starts_with(prefix) && bucket.name.as_bytes() > &start_after[..]
     });

@@ -108,7 +108,7 @@ impl Blocks {
                     progress_at = Some(Instant::now());
                 }
                 Ok(Some((disk, Err(error)))) => {
-                    let is_last_peer = upload.reachable_domains() <= 2;
+                    let is_last_peer = upload.open_domains() <= 2;
                     let condition = match error {
                         DiskError::NoSpace => Condition::Full,
                         // A write that times out does not prove that its node is off.

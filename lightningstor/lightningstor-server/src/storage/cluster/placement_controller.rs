@@ -1,6 +1,7 @@
 //! Elects the leader, and takes unreachable and unwritable disks out of service.
 //!
-//! The responsive process with the lowest address leads. Two processes may both act as leader; their writes
+//! Of the responsive processes with disks, the one with the lowest address leads.
+//! Two processes may both act as leader; their writes
 //! use compare-and-swap, so one of them retries.
 
 use std::{
@@ -68,7 +69,9 @@ impl PlacementController {
         let reachable = prober.probe(view, was_leader).await;
         self.blocks.send_repair_hints().await;
         let has_lowest_address = reachable.iter().all(|address| *address > self.own_address);
-        let is_leader = has_lowest_address && !view.disks.is_empty();
+        // The others do not know a process without disks, and would lead beside it.
+        let has_disks = view.disks.values().any(|info| info.address == self.own_address);
+        let is_leader = has_lowest_address && has_disks;
         self.leadership.send_if_modified(|current| std::mem::replace(current, is_leader) != is_leader);
         if !is_leader {
             return Ok(());

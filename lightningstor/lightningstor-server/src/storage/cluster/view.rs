@@ -11,12 +11,15 @@ use metadata_store::{Snapshot, StoreError, Version};
 use crate::{
     metadata::{
         keys,
-        records::{DiskRecord, DiskState, MaintenanceRecord, PlacementRecord, SchemeRecord},
+        records::{
+            DiskRecord, DiskState, FolderRecord, MaintenanceRecord, PlacementRecord, PromiseRecord,
+            SchemeRecord,
+        },
     },
-    storage::placement::{ErasureCode, Map, Member, State, Topology},
+    storage::placement::{ErasureCode, Map, Member, Preference, Promise, State, Topology},
 };
 
-/// The disks, the placement map and the scheme.
+/// The disks, the placement map, the scheme and the promise.
 #[derive(Debug, Default)]
 pub(crate) struct View {
     pub(crate) disks: BTreeMap<DiskId, KnownDisk>,
@@ -24,6 +27,11 @@ pub(crate) struct View {
     pub(crate) placement_version: Version,
     pub(crate) scheme: Option<SchemeRecord>,
     pub(crate) scheme_version: Version,
+    /// `None` until all disks are [upgraded](Self::is_upgraded), because an earlier release ignores it.
+    pub(crate) promise: Option<PromiseRecord>,
+    pub(crate) promise_version: Version,
+    /// Also has disks that are not in the cluster.
+    pub(crate) folders: BTreeMap<DiskId, FolderRecord>,
     /// The disks of the nodes in maintenance.
     pub(crate) maintenance: BTreeSet<DiskId>,
     /// The disks in order. The placement model identifies them by their index here.
@@ -56,11 +64,19 @@ impl View {
                 maintenance.insert(keys::parse_disk(&disk)?);
             }
         }
+        let mut folders = BTreeMap::new();
+        for entry in records.under(keys::FOLDERS) {
+            folders.insert(keys::parse_disk(&entry.key[keys::FOLDERS.len()..])?, entry.decode()?);
+        }
+        let promise = records.get(keys::PROMISE);
+        let promise_version = promise.map_or(Version::ABSENT, |entry| entry.version);
         let scheme = records.get(keys::SCHEME);
         let scheme_version = scheme.map_or(Version::ABSENT, |entry| entry.version);
         let placement = records.get(keys::PLACEMENT).filter(|entry| entry.version != self.placement_version);
-        let has_same_settings = maintenance == self.maintenance && scheme_version == self.scheme_version;
-        if placement.is_none() && disks == self.disks && has_same_settings {
+        let has_same_settings = maintenance == self.maintenance
+            && scheme_version == self.scheme_version
+            && promise_version == self.promise_version;
+        if placement.is_none() && disks == self.disks && folders == self.folders && has_same_settings {
             return Ok(None);
         }
         let map = match placement {
@@ -68,17 +84,60 @@ impl View {
             None => Arc::clone(&self.map),
         };
         let ids: Vec<_> = disks.keys().copied().collect();
-        Ok(Some(Self {
+        let mut view = Self {
             placement_version: placement.map_or(self.placement_version, |entry| entry.version),
             scheme: scheme.map(|entry| entry.decode()).transpose()?,
             scheme_version,
-            topology: build_topology(&disks, &maintenance),
+            promise: None,
+            promise_version,
+            folders,
+            topology: Topology::default(),
             indexed_map: Arc::new(map.rename(|disk| ids.binary_search(&disk).ok())),
             disks,
             map,
             maintenance,
             ids,
-        }))
+        };
+        view.promise = promise.filter(|_| view.is_upgraded()).map(|entry| entry.decode()).transpose()?;
+        view.topology = view.build_topology();
+        Ok(Some(view))
+    }
+
+    /// Whether every disk was last registered by a release that knows promises and devices.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.disks.keys().all(|disk| self.folders.get(disk).is_some_and(|folder| !folder.is_removed))
+    }
+
+    /// Whether an operator has removed a disk.
+    pub(crate) fn is_removed(&self, disk: DiskId) -> bool {
+        !self.disks.contains_key(&disk) && self.folders.get(&disk).is_some_and(|folder| folder.is_removed)
+    }
+
+    /// A disk's directory, or an empty text if it is unknown.
+    pub(crate) fn folder(&self, disk: DiskId) -> &str {
+        self.folders.get(&disk).map_or("", |record| &record.folder)
+    }
+
+    /// A disk's ID and directory, for messages.
+    pub(crate) fn name(&self, disk: DiskId) -> String {
+        match self.folder(disk) {
+            "" => format!("disk {disk}"),
+            folder => format!("disk {disk} ({folder})"),
+        }
+    }
+
+    pub(crate) fn preference(&self) -> Preference {
+        match self.promise {
+            Some(PromiseRecord { copies_max: Some(copies_max), .. }) => Preference::Space { copies_max },
+            Some(PromiseRecord { prefers_copies: true, .. }) => Preference::Copies,
+            _ => Preference::Automatic,
+        }
+    }
+
+    /// The record of a topology of these disks.
+    pub(crate) fn promise_record(&self, topology: &Topology, preference: Preference) -> PromiseRecord {
+        let admitted = self.ids.iter().zip(topology.members()).filter(|(_, member)| !member.is_standby);
+        PromiseRecord::new(topology.promise(), admitted.map(|(disk, _)| *disk), preference)
     }
 
     pub(crate) fn index_of(&self, disk: DiskId) -> Option<usize> {
@@ -126,26 +185,62 @@ impl View {
 
     /// Whether a group's blocks span fewer nodes than their code requires, in a cluster of `nodes` nodes.
     pub(crate) fn spans_too_few_nodes(&self, group: usize, code: ErasureCode, nodes: usize) -> bool {
-        let required = if code == ErasureCode::Copies { nodes.min(code.slots()) } else { code.slots() };
+        let required = if code == ErasureCode::Copies {
+            nodes.min(self.topology.promise().domains)
+        } else {
+            code.slots()
+        };
         let disks = self.map.groups()[group][..code.slots()].iter().flatten().map(|slot| slot.disk);
-        nodes > 1 && self.count_nodes(disks) < required
+        nodes > 1 && self.topology.spans_nodes() && self.count_nodes(disks) < required
+    }
+
+    fn build_topology(&self) -> Topology {
+        let records = || self.disks.values().map(|info| &info.record);
+        let is_upgraded = self.is_upgraded();
+        let device = |disk: &DiskId| self.folders.get(disk).map(|folder| &folder.device);
+        let member = |(index, (disk, KnownDisk { record, .. })): (usize, (&DiskId, &KnownDisk))| Member {
+            node: records().position(|other| other.address == record.address).unwrap_or_default(),
+            device: self
+                .ids
+                .iter()
+                .position(|other| is_upgraded && device(other) == device(disk))
+                .unwrap_or(index),
+            zone: records().position(|other| other.zone == record.zone).unwrap_or_default(),
+            weight: (record.bytes.saturating_sub(Options::default().free_bytes_min) >> 20).max(1),
+            state: match record.state {
+                DiskState::Used => State::Active,
+                DiskState::Draining if record.reduces_redundancy => State::Leaving,
+                DiskState::Draining => State::Draining,
+                DiskState::Away => State::Offline,
+                DiskState::Failed => State::Failed,
+            },
+            in_maintenance: self.maintenance.contains(disk),
+            is_standby: self
+                .promise
+                .as_ref()
+                .is_some_and(|promise| !promise.disks.contains(&disk.to_string())),
+        };
+        let promise = self.promise.as_ref().map_or(Promise::FULL, PromiseRecord::promise);
+        Topology::new(self.disks.iter().enumerate().map(member).collect(), promise)
     }
 }
 
-fn build_topology(disks: &BTreeMap<DiskId, KnownDisk>, maintenance: &BTreeSet<DiskId>) -> Topology {
-    let records = || disks.values().map(|info| &info.record);
-    let member = |(disk, KnownDisk { record, .. }): (&DiskId, &KnownDisk)| Member {
-        node: records().position(|other| other.address == record.address).unwrap_or_default(),
-        zone: records().position(|other| other.zone == record.zone).unwrap_or_default(),
-        weight: (record.bytes.saturating_sub(Options::default().free_bytes_min) >> 20).max(1),
-        state: match record.state {
-            DiskState::Used => State::Active,
-            DiskState::Draining if record.reduces_redundancy => State::Leaving,
-            DiskState::Draining => State::Draining,
-            DiskState::Away => State::Offline,
-            DiskState::Failed => State::Failed,
-        },
-        in_maintenance: maintenance.contains(disk),
-    };
-    Topology::new(disks.iter().map(member).collect())
+impl PromiseRecord {
+    pub(super) fn new(promise: Promise, disks: impl Iterator<Item = DiskId>, preference: Preference) -> Self {
+        Self {
+            copies: promise.copies,
+            domains: promise.domains,
+            spans_nodes: promise.spans_nodes,
+            disks: disks.map(|disk| disk.to_string()).collect(),
+            copies_max: match preference {
+                Preference::Space { copies_max } => Some(copies_max),
+                Preference::Automatic | Preference::Copies => None,
+            },
+            prefers_copies: preference == Preference::Copies,
+        }
+    }
+
+    fn promise(&self) -> Promise {
+        Promise { copies: self.copies, domains: self.domains, spans_nodes: self.spans_nodes }
+    }
 }

@@ -21,7 +21,7 @@ use photon_runtime::Tls;
 use tokio::sync::watch;
 use tonic::{Code, Response, Status, transport::Channel};
 
-use super::{DiskError, LeaderReport};
+use super::{DiskError, LeaderReport, repair_rate::RepairRate};
 use crate::clock;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,6 +43,7 @@ struct Inner {
     clock_lag_ms: AtomicU64,
     report: watch::Sender<Option<Arc<LeaderReport>>>,
     findings: watch::Sender<Vec<PlacementFinding>>,
+    repair_rate: Mutex<RepairRate>,
 }
 
 #[derive(Debug, Default)]
@@ -82,6 +83,7 @@ impl Peers {
             clock_lag_ms: AtomicU64::new(0),
             report: watch::Sender::default(),
             findings: watch::Sender::default(),
+            repair_rate: Mutex::default(),
         }))
     }
 
@@ -157,6 +159,11 @@ impl Peers {
     /// The leader's latest findings.
     pub(crate) fn findings(&self) -> &watch::Sender<Vec<PlacementFinding>> {
         &self.0.findings
+    }
+
+    /// The progress of repair, which this process samples while it leads.
+    pub(crate) fn repair_rate(&self) -> &Mutex<RepairRate> {
+        &self.0.repair_rate
     }
 
     /// Adopts what the leader reports about a peer. A peer that it stops listing is unresponsive until it

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use lightningstor_extents::{DataId, DiskId};
 use lightningstor_proto::v1::{
     CheckGroupsRequest, CheckGroupsResponse, DeleteDataRequest, DeleteDataResponse, FindBlocksRequest,
-    FindBlocksResponse, GetInventoryRequest, GetInventoryResponse, ListBlocksRequest, ListBlocksResponse,
-    PingRequest, PingResponse, ReadBlockRequest, ReadBlockResponse, ReleaseBlocksRequest,
-    ReleaseBlocksResponse, ReportRequest, ShareFindingsRequest, ShareFindingsResponse, WriteBlockRequest,
-    WriteBlockResponse, peer_inventories_server::PeerInventories, peer_reports_server::PeerReports,
-    peers_server::Peers,
+    FindBlocksResponse, GetInventoryRequest, GetInventoryResponse, GetRepairRateRequest,
+    GetRepairRateResponse, ListBlocksRequest, ListBlocksResponse, PingRequest, PingResponse,
+    ReadBlockRequest, ReadBlockResponse, ReleaseBlocksRequest, ReleaseBlocksResponse, ReportRequest,
+    ShareFindingsRequest, ShareFindingsResponse, WriteBlockRequest, WriteBlockResponse,
+    peer_inventories_server::PeerInventories, peer_reports_server::PeerReports, peers_server::Peers,
 };
 use photon_runtime::{Action, Resource, authorize, principal};
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 use tonic::{Request, Response, Status};
 
 use super::{DiskError, Disks, LocalDisk, Replaced, block_id, block_message, parse_id};
@@ -103,6 +103,15 @@ impl PeerInventories for PeersApi {
     ) -> Result<Response<ShareFindingsResponse>, Status> {
         self.disks.peers().findings().send_replace(authorize_peer(request)?.findings);
         Ok(Response::new(ShareFindingsResponse {}))
+    }
+
+    async fn get_repair_rate(
+        &self,
+        request: Request<GetRepairRateRequest>,
+    ) -> Result<Response<GetRepairRateResponse>, Status> {
+        authorize_peer(request)?;
+        let rate = self.disks.peers().repair_rate().lock().bytes_per_s(Instant::now());
+        Ok(Response::new(GetRepairRateResponse { bytes_per_s: rate.unwrap_or_default() }))
     }
 }
 

@@ -21,6 +21,8 @@ pub(crate) struct Health {
     pub(crate) pending_bytes: u64,
     /// The number of further failures that all data survives.
     pub(crate) tolerance: usize,
+    /// The number of groups whose copies are all on silent disks, so that their size is unknown.
+    pub(crate) hidden_groups: usize,
     /// A group that needs a listing had none.
     pub(crate) is_estimate: bool,
 }
@@ -29,10 +31,14 @@ impl Model {
     /// A group's cohorts. If all disks of its copies are silent, it is assumed to have some.
     pub(super) fn cohorts(&self, group: usize, census: &Census, unseen_bytes: u64) -> Vec<Cohort> {
         let mut cohorts = census.get(&group).cloned().unwrap_or_else(|| self.groups[group].cohorts());
-        if !self.assigned(group, ErasureCode::Copies).any(|piece| self.disks[piece.disk].responds()) {
+        if self.is_hidden(group) {
             cohorts.push(Cohort { pieces: Vec::new(), is_manifest: false, bytes: unseen_bytes });
         }
         cohorts
+    }
+
+    fn is_hidden(&self, group: usize) -> bool {
+        !self.assigned(group, ErasureCode::Copies).any(|piece| self.disks[piece.disk].responds())
     }
 
     pub(super) fn mean_group_bytes(&self) -> u64 {
@@ -81,6 +87,7 @@ impl Model {
         let unseen_bytes = self.mean_group_bytes();
         for group in 0..self.groups.len() {
             if !all_respond {
+                health.hidden_groups += usize::from(self.is_hidden(group));
                 health.tolerance =
                     health.tolerance.min(topology.tolerance(self.new_pieces(group)).unwrap_or(0));
             }

@@ -94,7 +94,7 @@ impl Model {
     /// Whether silent disks may hold all pieces of a block, which a census then lacks. A block is on a single
     /// disk only in a mirror, or until a new disk is filled.
     pub(crate) fn may_hide_blocks(&self, outage: &[Power]) -> bool {
-        let is_mirror = self.topology.domains().len() <= 2;
+        let is_mirror = self.topology.promise().domains <= 2;
         match self.awaited_disks(outage).len() {
             0 => false,
             1 => is_mirror || (0..self.groups.len()).any(|group| self.is_filling(group)),

@@ -169,6 +169,7 @@ pub(crate) struct Model {
     pub(crate) damaged_groups: BTreeSet<usize>,
     /// The size of the data in each code, without its redundancy and without manifests.
     data_bytes: BTreeMap<ErasureCode, u64>,
+    stored_bytes: u64,
     /// The conversions that are allowed and fit, by the old code.
     conversions: BTreeMap<ErasureCode, ErasureCode>,
     pub(super) has_outdated_disks: bool,
@@ -183,10 +184,13 @@ impl Model {
         groups: Arc<[Contents]>,
     ) -> Self {
         let mut data_bytes = BTreeMap::new();
-        for Holding { piece, tally, .. } in
-            groups.iter().flat_map(Contents::kinds).filter(|kind| !kind.is_manifest)
-        {
-            *data_bytes.entry(piece.code).or_default() += tally.bytes * piece.code.data_shards() as u64;
+        let mut stored_bytes = 0;
+        for Holding { piece, is_manifest, tally } in groups.iter().flat_map(Contents::kinds) {
+            let bytes = tally.bytes * piece.code.data_shards() as u64;
+            stored_bytes += bytes;
+            if !is_manifest {
+                *data_bytes.entry(piece.code).or_default() += bytes;
+            }
         }
         let has_outdated_disks = disks.iter().any(|disk| disk.contact == Contact::Outdated);
         let conversions = BTreeMap::new();
@@ -199,6 +203,7 @@ impl Model {
             groups,
             damaged_groups,
             data_bytes,
+            stored_bytes,
             conversions,
             has_outdated_disks,
         }
@@ -207,7 +212,11 @@ impl Model {
 
     /// The same cluster with some disks in another state.
     pub(super) fn with_state(&self, disks: &[usize], state: State) -> Self {
-        Self { topology: self.topology.with_state(disks, state), ..self.clone() }.decide_conversions()
+        self.with_topology(self.topology.with_state(disks, state))
+    }
+
+    pub(super) fn with_topology(&self, topology: Topology) -> Self {
+        Self { topology, ..self.clone() }.decide_conversions()
     }
 
     /// The same cluster with another scheme.
@@ -219,7 +228,7 @@ impl Model {
         let data_bytes: u64 = self.data_bytes.values().sum();
         let conversion = |code: ErasureCode| {
             let target = self.scheme.conversion(code, &self.topology)?;
-            let limit = |disk: DiskSpace| disk.capacity() / 100 * REBUILD_PERCENT_MAX;
+            let limit = |disk: usize| self.disks[disk].capacity() / 100 * REBUILD_PERCENT_MAX;
             // Only copies take more space than another code.
             let fits = target != ErasureCode::Copies || data_bytes <= self.storable_bytes(target, limit);
             (fits && !self.has_outdated_disks).then_some((code, target))
@@ -257,34 +266,67 @@ impl Model {
         })
     }
 
-    /// How much more data can be uploaded.
+    /// How much more data can be uploaded, once the copies that are being added exist.
     pub(crate) fn usable_bytes(&self) -> u64 {
-        let usable = |code| self.storable_bytes(code, DiskSpace::upload_bytes);
-        usable(self.target()).max(usable(ErasureCode::Copies))
+        let owed_bytes = self.owed_bytes();
+        let space = |disk: usize| self.disks[disk].upload_bytes().saturating_sub(owed_bytes[disk]);
+        let complete = |code| self.storable_bytes(code, space);
+        // An upload omits a second copy in a domain if its disk is full.
+        let largest_disks = self.domain_spaces(space, u64::max);
+        let domains = self.topology.promise().domains.min(largest_disks.len());
+        let incomplete = largest_disks.get(largest_disks.len() - domains).copied().unwrap_or_default();
+        complete(self.target()).max(complete(ErasureCode::Copies)).max(incomplete)
     }
 
-    /// How much data fits into the `space` of the disks in service, with a block's pieces in different domains.
-    fn storable_bytes(&self, code: ErasureCode, space: impl Fn(DiskSpace) -> u64) -> u64 {
-        let mut by_domain = BTreeMap::<usize, u64>::new();
-        let mut disk_count = 0;
-        for disk in (0..self.disks.len()).filter(|disk| self.is_in_service(*disk)) {
-            *by_domain.entry(self.topology.domain(disk)).or_default() += space(self.disks[disk]);
-            disk_count += 1;
+    /// The bytes that each disk has yet to receive for slots that no other disk gives up.
+    fn owed_bytes(&self) -> Vec<u64> {
+        let mut owed_bytes = vec![0; self.disks.len()];
+        for (slots, contents) in self.map.groups().iter().zip(self.groups.iter()) {
+            for (index, slot) in slots.iter().enumerate() {
+                let Some(slot) = slot.filter(|slot| slot.is_filling && slot.former.is_none()) else {
+                    continue;
+                };
+                let kinds = contents.kinds().into_iter().filter(|kind| index < kind.piece.code.slots());
+                let slot_bytes: u64 = kinds.map(|kind| kind.tally.bytes).sum();
+                owed_bytes[slot.disk] += slot_bytes.saturating_sub(contents.bytes_on(slot.disk));
+            }
         }
-        let spread = by_domain.len().min(code.slots());
-        if spread == 0 || code != ErasureCode::Copies && spread <= code.data_shards() {
-            return 0;
+        owed_bytes
+    }
+
+    /// The size of all blocks and manifests, without their redundancy.
+    pub(super) fn stored_bytes(&self) -> u64 {
+        self.stored_bytes
+    }
+
+    /// The `space` of each domain's disks in service, combined, in ascending order.
+    fn domain_spaces(&self, space: impl Fn(usize) -> u64, combine: fn(u64, u64) -> u64) -> Vec<u64> {
+        let mut by_domain = BTreeMap::<usize, u64>::new();
+        for disk in self.disks_in_service() {
+            let combined = by_domain.entry(self.topology.domain(disk)).or_default();
+            *combined = combine(*combined, space(disk));
         }
         let mut spaces: Vec<_> = by_domain.into_values().collect();
         spaces.sort_unstable();
-        let mut remaining: u64 = spaces.iter().sum();
-        let mut piece_bytes = remaining / code.slots().min(disk_count) as u64;
-        // However large some domains are, the others must take the remaining pieces of every block.
-        for pieces in (1..spread).rev() {
-            remaining -= spaces.pop().unwrap_or_default();
-            piece_bytes = piece_bytes.min(remaining / pieces as u64);
+        spaces
+    }
+
+    /// How much data fits into the `space` of the disks in service, with all of its promised pieces.
+    pub(super) fn storable_bytes(&self, code: ErasureCode, space: impl Fn(usize) -> u64) -> u64 {
+        let domains = self.domain_spaces(&space, u64::saturating_add);
+        let is_coded = code != ErasureCode::Copies;
+        let spread = domains.len().min(if is_coded { code.slots() } else { self.topology.promise().domains });
+        if spread == 0 || is_coded && spread <= code.data_shards() {
+            return 0;
         }
-        piece_bytes * code.data_shards() as u64
+        let mut disks: Vec<_> = self.disks_in_service().map(&space).collect();
+        disks.sort_unstable();
+        let width = self.topology.width(code).min(disks.len());
+        piece_bytes(&domains, spread).min(piece_bytes(&disks, width)) * code.data_shards() as u64
+    }
+
+    pub(super) fn disks_in_service(&self) -> impl Iterator<Item = usize> {
+        (0..self.disks.len()).filter(|disk| self.is_in_service(*disk))
     }
 
     pub(super) fn is_in_service(&self, disk: usize) -> bool {
@@ -345,4 +387,16 @@ impl Model {
         }
         hasher.finish()
     }
+}
+
+/// How large `pieces` equal pieces can be in total, if each of the ascending `spaces` takes one per block.
+fn piece_bytes(spaces: &[u64], pieces: usize) -> u64 {
+    let mut remaining: u64 = spaces.iter().sum();
+    let mut bytes = u64::MAX;
+    // However large some spaces are, the others must take the remaining pieces of every block.
+    for (pieces, largest) in (1..=pieces as u64).rev().zip(spaces.iter().rev()) {
+        bytes = bytes.min(remaining / pieces);
+        remaining -= largest;
+    }
+    bytes
 }

@@ -29,6 +29,7 @@ impl Model {
     /// Returns an improved map, which is the current one if nothing should change.
     pub(crate) fn next_map(&self) -> Map<usize> {
         let mut plan = Plan::new(self, None);
+        plan.trim();
         plan.replace();
         plan.fill();
         plan.redirect();
@@ -67,7 +68,7 @@ impl Model {
     /// Returns a disk of a failure domain for which [`Self::rebuild_fits`] is false.
     pub(crate) fn find_unaffordable_loss(&self, data_percent: u64) -> Option<usize> {
         let used_bytes: u64 = self.disks.iter().map(|disk| disk.used_bytes).sum();
-        let mut in_service = (0..self.disks.len()).filter(|disk| self.is_in_service(*disk));
+        let mut in_service = self.disks_in_service();
         // Any one disk could take everything, so the forecasts are not worth their time.
         if in_service.all(|disk| used_bytes * 2 <= self.disks[disk].free_bytes) {
             return None;
@@ -153,6 +154,26 @@ impl<'a> Plan<'a> {
         position.half() == 0 || self.demands[position.group].later_slots == LaterSlots::Needed
     }
 
+    /// Drops the slots that exceed the promised copies. The least useful go first.
+    fn trim(&mut self) {
+        for group in 0..self.demands.len() {
+            let positions = || (0..FIRST_SLOTS).map(|index| Position { group, index });
+            while positions().filter_map(|position| self.slot(position)).count()
+                > self.demands[group].first_slots
+            {
+                let slots = positions().filter_map(|position| Some((position, self.slot(position)?)));
+                let least_useful = slots.max_by_key(|&(position, Slot { disk, is_filling, .. })| {
+                    let is_leaving = !self.model.topology.state(disk).remains();
+                    let is_absent = !self.model.is_in_service(disk);
+                    let overlap = self.overlap(position, disk);
+                    (is_leaving, overlap, is_absent, is_filling, self.slot_load(position, disk, 0))
+                });
+                let Some((position, _)) = least_useful else { break };
+                self.set_slot(position, None);
+            }
+        }
+    }
+
     /// Reassigns the slots of disks that are not in service. Returns an entry for each slot that stays.
     fn replace(&mut self) -> Vec<(usize, Shortage)> {
         let topology = &self.model.topology;
@@ -187,7 +208,11 @@ impl<'a> Plan<'a> {
             if self.slot(position).is_some() || !self.is_needed(position) {
                 continue;
             }
-            let is_unplaced = self.others(position, FIRST_SLOTS).next().is_none();
+            let first_slots = self.others(position, FIRST_SLOTS).count();
+            if position.half() == 0 && first_slots >= self.demands[position.group].first_slots {
+                continue;
+            }
+            let is_unplaced = first_slots == 0;
             let any_disk = || self.candidates(position).first().copied().filter(|_| is_unplaced);
             if let Some(disk) = self.best_disk(position, FILL_PERCENT_MAX).ok().or_else(any_disk) {
                 self.assign(position, disk);
@@ -240,14 +265,26 @@ impl<'a> Plan<'a> {
         slots.filter(move |(index, _)| *index != position.index).filter_map(|(_, slot)| Some((*slot)?.disk))
     }
 
-    /// The active disks that may take a slot. A failure domain gets a second slot only if all have one.
+    /// Whether a group's other slots, and `disk` in this one, meet a promise of fewer domains than copies.
+    fn is_spread_enough(&self, position: Position, disk: Option<usize>) -> bool {
+        let topology = &self.model.topology;
+        self.demands[position.group].domains_min.is_some_and(|domains_min| {
+            let disks = self.others(position, FIRST_SLOTS).chain(disk);
+            topology.count_domains(disks.filter(|disk| topology.members()[*disk].counts())) >= domains_min
+        })
+    }
+
+    /// The active disks that may take a slot. A failure domain gets a second slot only if all have one, or
+    /// the promise needs no more of them.
     fn candidates(&self, position: Position) -> Vec<usize> {
         let topology = &self.model.topology;
         let current = self.slot(position).map(|slot| slot.disk);
         let takes_later_disks = position.half() == 0 && self.demands[position.group].gives_up_later_slots;
         let width = if takes_later_disks { FIRST_SLOTS } else { SLOTS };
         let mut excluded_domains = Vec::new();
-        for scope in [FIRST_SLOTS, width].into_iter().filter(|scope| position.index < *scope) {
+        let needs_domain = !self.is_spread_enough(position, None);
+        for scope in [FIRST_SLOTS, width].into_iter().filter(|scope| needs_domain && position.index < *scope)
+        {
             let used: Vec<_> = self.others(position, scope).map(|disk| topology.domain(disk)).collect();
             let keeps_spread = current.is_some_and(|disk| {
                 topology.state(disk) != State::Leaving && !used.contains(&topology.domain(disk))
@@ -323,6 +360,9 @@ impl<'a> Plan<'a> {
                 overlap.domain += weight * usize::from(topology.domain(slot.disk) == topology.domain(disk));
                 overlap.zone += weight * usize::from(members[slot.disk].zone == members[disk].zone);
             }
+        }
+        if overlap.domain > 0 && self.is_spread_enough(position, Some(disk)) {
+            overlap.domain = 0;
         }
         overlap
     }

@@ -151,6 +151,8 @@ impl Model {
         // An earlier release deletes its own pieces.
         extras
             .retain(|piece| !assigned.contains(piece) && self.disks[piece.disk].contact == Contact::Current);
+        // A standby keeps what it has brought, which adds to the promised copies.
+        extras.retain(|piece| self.topology.state(piece.disk) != State::Standby);
         if extras.is_empty() {
             return Vec::new();
         }

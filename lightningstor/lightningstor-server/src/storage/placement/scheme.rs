@@ -16,7 +16,7 @@ pub(crate) struct Scheme {
 impl Scheme {
     /// The scheme's code, or replication if there are too few failure domains for it.
     pub(crate) fn target(self, topology: &Topology) -> ErasureCode {
-        if topology.domains().len() >= self.code.slots() { self.code } else { ErasureCode::Copies }
+        if topology.supports(self.code) { self.code } else { ErasureCode::Copies }
     }
 
     /// The code that blocks of `code` may be converted to, if any.
@@ -29,7 +29,7 @@ impl Scheme {
         if self.is_recorded && (self.converts_all || is_harmless) {
             return Some(target);
         }
-        let lacks_domains = code != ErasureCode::Copies && topology.domains().len() < code.slots();
+        let lacks_domains = code != ErasureCode::Copies && !topology.supports(code);
         lacks_domains.then_some(ErasureCode::Copies)
     }
 

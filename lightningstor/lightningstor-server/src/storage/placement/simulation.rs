@@ -2,6 +2,7 @@
 
 mod cases;
 mod cloud;
+mod growth;
 mod outages;
 
 use rand::RngExt as _;

@@ -62,10 +62,12 @@ impl<'a> Upload<'a> {
     /// Returns the pieces to write now: at first all, and later replacements for those that failed.
     pub(crate) fn next_writes(&mut self) -> Result<Vec<Piece>, Rejection> {
         let mut writes = Vec::new();
+        let width = self.topology.width(self.code);
         for shares_domain in [false, true] {
             for uses_spare in [false, true] {
                 for slot in 0..self.code.slots() {
                     if self.chosen[slot].is_none()
+                        && (!uses_spare || self.chosen.iter().flatten().count() < width)
                         && let Some(disk) = self.choose(slot, shares_domain, uses_spare)
                     {
                         self.chosen[slot] = Some(disk);
@@ -82,13 +84,22 @@ impl<'a> Upload<'a> {
     fn choose(&self, slot: usize, shares_domain: bool, uses_spare: bool) -> Option<usize> {
         let topology = self.topology;
         let chosen = || self.chosen.into_iter().flatten();
+        let is_free = |disk: &usize| {
+            matches!(self.conditions[*disk], Condition::Ready { .. }) && chosen().all(|other| other != *disk)
+        };
         let is_usable = |disk: &usize| {
-            let conflicts =
-                |other| other == *disk || !shares_domain && topology.domain(other) == topology.domain(*disk);
-            matches!(self.conditions[*disk], Condition::Ready { .. }) && !chosen().any(conflicts)
+            let is_apart = |other| topology.domain(other) != topology.domain(*disk);
+            is_free(disk) && (shares_domain || chosen().all(is_apart))
         };
         if !uses_spare {
             return self.assigned[slot].filter(is_usable);
+        }
+        // The assigned disk shares a domain, and the promise allows that.
+        let keeps_assigned = self.code == ErasureCode::Copies
+            && self.assigned[slot].as_ref().is_some_and(is_free)
+            && topology.count_domains(chosen()) >= topology.promise().domains;
+        if keeps_assigned {
+            return None;
         }
         // A second piece on a node is worth its space only if no other node has one.
         if shares_domain && chosen().count() > 1 {
@@ -115,17 +126,22 @@ impl<'a> Upload<'a> {
         let topology = self.topology;
         let available = topology.count_domains(disks.iter().copied());
         let domains = topology.domains().len().max(1);
-        let promised = domains.min(self.code.slots());
         let is_coded = self.code != ErasureCode::Copies;
+        let promised = if is_coded { domains.min(self.code.slots()) } else { topology.promise().domains };
         let quorum = self.code.data_shards() + 1;
         if available >= promised && (!is_coded || available >= quorum) {
             return Ok(());
         }
-        let reachable = self.reachable_domains();
-        let full = reachable - self.count_domains_except(&[Condition::Off, Condition::Full]);
-        let needed = if is_coded { quorum } else { reachable.clamp(1, quorum) };
-        // Only a mirror continues on one disk.
-        let disks_needed = if domains > quorum { quorum } else { 1 };
+        let reachable = self.count_domains_except(&[Condition::Off]);
+        let full = reachable - self.open_domains();
+        // Only a mirror continues on one disk, also beside further domains that are full.
+        let is_mirror = promised <= quorum;
+        let needed = match is_coded {
+            true => quorum,
+            false if is_mirror => (reachable - full).clamp(1, promised),
+            false => reachable.clamp(1, quorum),
+        };
+        let disks_needed = if is_mirror { 1 } else { quorum };
         let has_quorum = available >= needed && disks.len() >= disks_needed;
         if domains - full < promised || !has_quorum && full > 0 {
             return Err(Rejection::Full);
@@ -137,12 +153,13 @@ impl<'a> Upload<'a> {
         }
     }
 
-    pub(crate) fn reachable_domains(&self) -> usize {
-        self.count_domains_except(&[Condition::Off])
+    /// The number of domains that are neither off nor full.
+    pub(crate) fn open_domains(&self) -> usize {
+        self.count_domains_except(&[Condition::Off, Condition::Full])
     }
 
     fn count_domains_except(&self, excluded: &[Condition]) -> usize {
-        let remaining = (0..self.conditions.len()).filter(|disk| self.topology.state(*disk).remains());
+        let remaining = (0..self.conditions.len()).filter(|disk| self.topology.members()[*disk].counts());
         self.topology.count_domains(remaining.filter(|disk| !excluded.contains(&self.conditions[*disk])))
     }
 
@@ -155,7 +172,7 @@ impl<'a> Upload<'a> {
 
     /// Gives up a pending write. [`Self::next_writes`] then replaces it.
     pub(crate) fn fail(&mut self, disk: usize, condition: Condition) {
-        let is_off = condition == Condition::Stalled && self.topology.is_single_node();
+        let is_off = condition == Condition::Stalled && !self.topology.spans_nodes();
         self.conditions[disk] = if is_off { Condition::Off } else { condition };
         for chosen in &mut self.chosen {
             chosen.take_if(|chosen| *chosen == disk);

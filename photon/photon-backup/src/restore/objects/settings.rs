@@ -148,8 +148,8 @@ pub(super) async fn left_behind(
     }
     let is_for_bucket = |row: &Record| {
         let key: AccessKeyRecord = row.decode()?;
-        let scope = key.scope.and_then(|scope| scope.bucket);
-        Ok((key.project == bucket.project && scope.as_ref() == Some(&bucket.name)).then_some(()))
+        let is_selected = key.scope.is_some_and(|scope| scope.selects(&bucket.name));
+        Ok((key.project == bucket.project && is_selected).then_some(()))
     };
     for key in backup.scan(layout::ACCESS_KEYS, is_for_bucket).await?.into_keys() {
         let reason = match identity {

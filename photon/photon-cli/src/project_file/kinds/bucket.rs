@@ -34,7 +34,9 @@ pub(in crate::project_file) static BUCKET: Kind = Kind {
         extra("encryption", Shape::Flag, "Encrypt new objects with keys that the cloud manages."),
         extra("size", Shape::Text, "Limit on the total size.").read("quota.bytes").syntax(&SIZE),
         extra("objects", Shape::Text, "Limit on the number of objects.").read("quota.objects").syntax(&COUNT),
-        extra("acls", Shape::Text, "What ACLs may grant: off, private or public.").read("acls").or("off"),
+        extra("acls", Shape::Text, "What ACLs may grant: off, ignored, private or public.")
+            .read("acls")
+            .or("off"),
         extra("public", Shape::List, "Prefixes that need no credentials to read. \"\" is all objects.")
             .syntax(&PREFIX),
         extra("policy", Shape::Content(Content::Public), "A bucket policy in JSON.").syntax(&POLICY),

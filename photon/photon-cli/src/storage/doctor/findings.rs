@@ -100,11 +100,16 @@ fn name(object: &UnreadableObject) -> String {
 
 /// Returns the rows for one disk.
 fn disk_rows(disk: &DiskFindings) -> Vec<Finding> {
-    let DiskFindings { id, address, error, lacking_objects, damaged_blocks, warnings } = disk;
-    let location = format!("disk {id} at {address}");
+    let DiskFindings { id, address, error, lacking_objects, damaged_blocks, warnings, folder } = disk;
+    let location = match folder.as_str() {
+        "" => format!("disk {id} at {address}"),
+        folder => format!("disk {id} ({folder}) at {address}"),
+    };
     let mut findings = Vec::new();
     if !error.is_empty() {
-        let advice = format!("start its process; if it is permanently lost: photon storage disk remove {id}");
+        let advice = format!(
+            "start its process; if its node is lost, first: `photon node remove NAME`; for a lost disk: photon storage disk remove {id}"
+        );
         findings.push(finding(&location, format!("is unreachable: {error}"), advice));
     } else if *lacking_objects > 0 {
         let problem = format!("is missing data of {}", pluralize(*lacking_objects, "object", "objects"));
@@ -132,9 +137,9 @@ pub(super) fn to_json(response: &ExamineResponse, findings: &Findings) -> Value 
         json!({ "bucket": bucket, "key": key, "version": version, "upload_id": upload_id })
     });
     let disks = findings.disks.iter().map(|disk| {
-        let DiskFindings { id, address, error, lacking_objects, damaged_blocks, warnings } = disk;
+        let DiskFindings { id, address, error, lacking_objects, damaged_blocks, warnings, folder } = disk;
         json!({
-            "id": id, "address": address, "error": error,
+            "id": id, "address": address, "folder": folder, "error": error,
             "lacking_objects": lacking_objects, "damaged_blocks": damaged_blocks, "warnings": warnings,
         })
     });
@@ -166,6 +171,7 @@ mod tests {
         };
         let disk = |id: &str, error: &str| DiskFindings {
             warnings: Vec::new(),
+            folder: if error.is_empty() { "/mnt/2" } else { "" }.to_owned(),
             id: id.to_owned(),
             address: "https://s1:7202".to_owned(),
             error: error.to_owned(),
@@ -195,7 +201,7 @@ mod tests {
                 format!("backups/a/b, version 01: {lost}"),
                 format!("1,232 other objects: {lost}"),
                 "disk d1 at https://s1:7202: is unreachable: away".to_owned(),
-                "disk d2 at https://s1:7202: is missing data of 4 objects".to_owned(),
+                "disk d2 (/mnt/2) at https://s1:7202: is missing data of 4 objects".to_owned(),
                 "all disks: 1 data item without a record, 2.00 MiB".to_owned(),
             ]
         );

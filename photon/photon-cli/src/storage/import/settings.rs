@@ -3,13 +3,13 @@
 use lightningstor_client::{S3, S3Error};
 
 use super::route::Route;
-use crate::storage::progress::Progress;
+use crate::storage::{policy::public_access, progress::Progress};
 
 /// The S3 subresource name and display name of each setting.
 const SETTINGS: [(&str, &str); 4] =
     [("tagging", "tags"), ("cors", "CORS rules"), ("lifecycle", "lifecycle rules"), ("policy", "policy")];
 
-const PUBLIC_ACCESS: &str = "publicAccessBlock";
+pub(super) const PUBLIC_ACCESS: &str = "publicAccessBlock";
 
 /// Copies a bucket's settings. A setting that cannot be read is reported and skipped.
 ///
@@ -41,11 +41,15 @@ pub(super) async fn copy(route: &Route, from: &S3, to: &S3, progress: &Progress)
                 ));
             }
             Ok(Some(document)) => {
+                if setting == "policy" {
+                    block_like_source(route, &document, from, to).await?;
+                }
                 let mut result = to.set(bucket, setting, &document).await;
                 let is_blocked =
                     result.as_ref().is_err_and(|error| error.to_string().contains("BlockPublicPolicy"));
                 if is_blocked && allows_public_access(&route.source, from).await {
-                    to.unset(bucket, PUBLIC_ACCESS).await?;
+                    let block = to.setting(bucket, PUBLIC_ACCESS).await?.unwrap_or_default();
+                    to.set(bucket, PUBLIC_ACCESS, &public_access(Some(&block))).await?;
                     progress.print_line(&format!("{bucket} is public here, as it is at the source"));
                     result = to.set(bucket, setting, &document).await;
                 }
@@ -57,6 +61,21 @@ pub(super) async fn copy(route: &Route, from: &S3, to: &S3, progress: &Progress)
         }
     }
     outcome
+}
+
+/// Blocks public policies if the source does, and `policy` is new here. The bucket's defaults may allow them.
+async fn block_like_source(route: &Route, policy: &str, from: &S3, to: &S3) -> Result<(), S3Error> {
+    let bucket = &route.destination;
+    if to.setting(bucket, "policy").await?.as_deref() == Some(policy)
+        || allows_public_access(&route.source, from).await
+    {
+        return Ok(());
+    }
+    let block = to.setting(bucket, PUBLIC_ACCESS).await?.unwrap_or_default();
+    let blocked = public_access(Some(&block))
+        .replace("<BlockPublicPolicy>false", "<BlockPublicPolicy>true")
+        .replace("<RestrictPublicBuckets>false", "<RestrictPublicBuckets>true");
+    to.set(bucket, PUBLIC_ACCESS, &blocked).await
 }
 
 /// Whether a public policy is in force at the source.

@@ -12,7 +12,8 @@ use crate::{
 
 const REDUCED_QUORUM: &str = "quorum/cloud";
 /// The warnings that the absence of a node brings about, or of one process of this service.
-const CONSEQUENCES: [(&str, &str); 2] = [("failover", "plasmavmc"), ("objects-degraded", "lightningstor")];
+const CONSEQUENCES: [(&str, &str); 3] =
+    [("failover", "plasmavmc"), ("objects-degraded", "lightningstor"), ("disk-away", "lightningstor")];
 
 pub(super) fn attribute(evidence: &Evidence<'_>, findings: &mut Findings) {
     let mut planned = BTreeSet::new();

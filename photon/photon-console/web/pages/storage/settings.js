@@ -62,7 +62,12 @@ const rollBack = (name) => ({
 });
 
 /** @type {Record<string, string>} */
-const ACL_MODES = { off: "Off", private: "On, without public grants", public: "On: uploads may make objects public" };
+const ACL_MODES = {
+  off: "Off",
+  ignored: "Ignored: uploads with an ACL are accepted",
+  private: "On, without public grants",
+  public: "On: uploads may make objects public",
+};
 
 /** @type {RowAction<Store.Bucket>} */
 const setAcls = ({ name, acls: value }) => ({

@@ -23,7 +23,7 @@ inside() { nsenter --all --target "$(init)" env -i HOME=/root PATH=/usr/sbin:/us
 
 boot
 inside 'dpkg -i photon.deb; test -e /usr/share/doc/photon/docs/operations/install.md; photon up --install'
-printf '[disks]\nfolders = ["/var/lib/photon/lightningstor", "/mnt/disk2"]\n' >> root/etc/photon/lightningstor.toml
+printf '[disks]\naccept = "folders"\nfolders = ["/var/lib/photon/lightningstor", "/mnt/disk2"]\n' >> root/etc/photon/lightningstor.toml
 printf '[node.pools.second]\npath = "/mnt/pool"\ndisk_gib = 5\nrequire_mount = false\n' >> root/etc/photon/plasmavmc.toml
 inside 'photon up --install
     photon dns zone create example.org

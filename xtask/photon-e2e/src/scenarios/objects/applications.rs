@@ -45,6 +45,12 @@ pub(in crate::scenarios) async fn import_keeps_protection_and_replaces_lost_data
     script(run, "objects/applications/imports.sh").await
 }
 
+pub(in crate::scenarios) async fn browsers_mc_and_s3cmd_work_after_an_import(run: Run) -> Result<()> {
+    symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
+    symlink(install_peer_stores()?, run.dir.join("stores"))?;
+    script(run, "objects/applications/after_import.sh").await
+}
+
 pub(in crate::scenarios) async fn replication_protects_the_target(run: Run) -> Result<()> {
     symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
     symlink(install_peer_stores()?, run.dir.join("stores"))?;

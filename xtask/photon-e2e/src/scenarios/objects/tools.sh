@@ -36,6 +36,7 @@ with_s3cmd() {
     s3cmd info s3://s3cmd/folder/big
     s3cmd mv s3://s3cmd/folder/big s3://s3cmd/big
     s3cmd cp s3://s3cmd/big s3://s3cmd/folder/big
+    s3cmd modify --add-header Cache-Control:no-cache s3://s3cmd/folder/big
     s3cmd sync s3://s3cmd/folder/ s3cmd/
     s3cmd rb --recursive s3://s3cmd
     diff -r folder s3cmd
@@ -81,11 +82,9 @@ with_s3fs() {
     diff -r folder mounted/folder
 }
 
+# What a tool prints is of interest when it fails. After `||`, the commands of a function would not stop at an error.
+trap 'echo "$tool: $(tail -n 20 "$tool.log")" >&2' ERR
 for tool in awscli s3cmd rclone restic s3fs; do
-    # What a tool prints is of interest when it fails.
-    ("with_$tool") > "$tool.log" 2>&1 || {
-        echo "$tool: $(tail -n 20 "$tool.log")" >&2
-        exit 1
-    }
+    ("with_$tool") > "$tool.log" 2>&1
 done
 echo "awscli, s3cmd, rclone, restic and s3fs got back what they had stored"

@@ -51,6 +51,7 @@ truncate -s 3G disk
 mkfs.ext4 -q -m 0 disk
 mkdir n1 d1 d2 d3 d4
 mount -o loop disk n1
+export LIGHTNINGSTOR__DISKS__ACCEPT=unchecked
 export LIGHTNINGSTOR__DISKS__FOLDERS="[\"$PWD/d1\", \"$PWD/d2\", \"$PWD/d3\", \"$PWD/d4\"]"
 up
 add_channels

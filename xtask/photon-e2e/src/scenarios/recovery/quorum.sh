@@ -14,6 +14,7 @@ photon() { PHOTON_CONFIG=$PWD/$node.toml ip netns exec "$node" "$PHOTON" --timeo
 is_settled() { prints True field "len(it) == $1 and all(row['slots'] and not row['filling_slots'] for row in it)" storage disk list; }
 
 node=n1
+export LIGHTNINGSTOR__DISKS__ACCEPT=unchecked
 LIGHTNINGSTOR__DISKS__FOLDERS="[$(printf "\"$PWD/disk%s\"," 1 2 3 4 5)\"$PWD/disk6\"]" up 1 --address 192.0.2.1 --name n1 --metadata "${METADATA:-flaredb}"
 eventually is_settled 6
 head -c 100001 /dev/urandom > object

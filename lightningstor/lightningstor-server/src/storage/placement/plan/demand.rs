@@ -1,6 +1,6 @@
 //! The slots and bytes that each group needs.
 
-use crate::storage::placement::{Contact, ErasureCode, Holding, Model, map::FIRST_SLOTS};
+use crate::storage::placement::{Contact, ErasureCode, Holding, Model, Promise, map::FIRST_SLOTS};
 
 /// The use of the slots that only 4+2 has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,6 +17,10 @@ pub(super) struct Demand {
     pub(super) bytes: [u64; 2],
     /// The size of one more piece, if the disks have different blocks.
     pub(super) unseen_bytes: u64,
+    /// The number of first slots that need a disk.
+    pub(super) first_slots: usize,
+    /// The number of domains that these slots need, if that is fewer.
+    pub(super) domains_min: Option<usize>,
     pub(super) later_slots: LaterSlots,
     /// A first slot may take the disk of a later one, because the data has more need of it there.
     pub(super) gives_up_later_slots: bool,
@@ -82,12 +86,18 @@ impl Demand {
         } else {
             LaterSlots::Unused
         };
+        let keeps_shards = codes.iter().any(|code| *code != ErasureCode::Copies && is_kept(*code));
+        let has_shards =
+            keeps_shards || later_slots == LaterSlots::Needed || model.target() != ErasureCode::Copies;
+        let promise = if has_shards { Promise::FULL } else { model.topology.recorded_promise() };
         Self {
             bytes,
+            first_slots: promise.copies,
+            domains_min: (promise.domains < promise.copies).then_some(promise.domains),
             unseen_bytes: if contents.is_uniform() { 0 } else { piece_bytes },
             later_slots,
             gives_up_later_slots: later_slots != LaterSlots::Needed || !is_wide && !codes.is_empty(),
-            keeps_shards: codes.iter().any(|code| *code != ErasureCode::Copies && is_kept(*code)),
+            keeps_shards,
             is_empty: contents.0.is_empty() && unknown == 0,
         }
     }

@@ -7,7 +7,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::storage::placement::{
     Census, Cohort, Condition, Contact, Contents, DiskSpace, ErasureCode, Holding, Map, Member, Model, Piece,
-    Rewrite, SLOTS, Scheme, State, Tally, Topology, Upload,
+    Preference, Promise, Rewrite, SLOTS, Scheme, State, Tally, Topology, Upload,
 };
 
 pub(crate) const BLOCK_BYTES: u64 = 4_000;
@@ -31,7 +31,7 @@ impl Disk {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Block {
     hash: u64,
     pub(crate) pieces: Vec<Piece>,
@@ -43,6 +43,9 @@ pub(crate) struct Cloud {
     pub(crate) disks: Vec<Disk>,
     pub(crate) map: Map<usize>,
     pub(crate) scheme: Scheme,
+    pub(crate) promise: Promise,
+    /// `None`: the promise follows the number of disks and nodes alone, as it does during an upgrade.
+    pub(crate) preference: Option<Preference>,
     pub(crate) groups: Vec<Vec<Block>>,
     /// The number of pieces that repair has written.
     pub(crate) moved_pieces: usize,
@@ -59,6 +62,8 @@ impl Cloud {
             disks: Vec::new(),
             map: Map::new(vec![[None; SLOTS]; groups]),
             scheme: Scheme { code, is_recorded: true, converts_all: true },
+            promise: Promise::FULL,
+            preference: None,
             groups: (0..groups).map(|_| Vec::new()).collect(),
             moved_pieces: 0,
         }
@@ -75,8 +80,43 @@ impl Cloud {
     }
 
     pub(crate) fn add_disk(&mut self, node: usize, blocks: u64) {
-        let member = Member { node, zone: 0, weight: blocks, state: State::Active, in_maintenance: false };
+        let member = Member {
+            node,
+            device: self.disks.iter().map(|disk| disk.member.device + 1).max().unwrap_or_default(),
+            zone: 0,
+            weight: blocks,
+            state: State::Active,
+            in_maintenance: false,
+            is_standby: self.preference.is_some(),
+        };
         self.disks.push(Disk { member, is_on: true, capacity: blocks * BLOCK_BYTES, used_bytes: 0 });
+    }
+
+    /// A copy that a test can change without effect on this cloud.
+    pub(super) fn fork(&self) -> Self {
+        Self {
+            rng: StdRng::seed_from_u64(self.used_bytes()),
+            disks: self.disks.clone(),
+            map: self.map.clone(),
+            groups: self.groups.clone(),
+            ..*self
+        }
+    }
+
+    /// Takes over a model's promise and standbys. Returns whether they have changed.
+    pub(super) fn adopt_promise(&mut self, model: &Model) -> bool {
+        let mut has_changed = self.promise != model.topology.promise();
+        self.promise = model.topology.promise();
+        for (disk, member) in self.disks.iter_mut().zip(model.topology.members()) {
+            has_changed |= disk.member != *member;
+            disk.member = *member;
+        }
+        has_changed
+    }
+
+    /// A disk's failure domain.
+    fn domain(&self, disk: &Disk) -> usize {
+        if self.promise.spans_nodes { disk.member.node } else { disk.member.device }
     }
 
     /// Removes a disk with its data. Later disks move down by one index.
@@ -115,7 +155,7 @@ impl Cloud {
     }
 
     fn topology(&self) -> Topology {
-        Topology::new(self.disks.iter().map(|disk| disk.member).collect())
+        Topology::new(self.disks.iter().map(|disk| disk.member).collect(), self.promise)
     }
 
     pub(super) fn visible(&self, pieces: &[Piece]) -> Vec<Piece> {
@@ -157,23 +197,32 @@ impl Cloud {
 
     /// Whether a block is readable without these nodes and those that are off.
     pub(crate) fn is_readable(&self, pieces: &[Piece], failed: [usize; 2]) -> bool {
+        self.is_readable_without(pieces, |disk| failed.contains(&disk.member.node))
+    }
+
+    fn is_readable_without(&self, pieces: &[Piece], has_failed: impl Fn(&Disk) -> bool) -> bool {
         let mut shards = [0_u8; ErasureCode::ALL.len()];
         pieces.iter().any(|piece| {
-            let Disk { member, is_on, .. } = self.disks[piece.disk];
-            if is_on && member.node != failed[0] && member.node != failed[1] {
+            let disk = &self.disks[piece.disk];
+            if disk.is_on && !has_failed(disk) {
                 shards[piece.code as usize] |= 1 << piece.shard;
             }
             shards[piece.code as usize].count_ones() as usize >= piece.code.data_shards()
         })
     }
 
-    /// The fewest failures of nodes, up to three, that make a block unreadable.
+    /// The fewest failures of domains, up to three, that make a block unreadable.
     pub(crate) fn fatal_failures(&self, pieces: &[Piece]) -> usize {
-        let nodes: Vec<_> = pieces.iter().map(|piece| self.disks[piece.disk].member.node).collect();
-        let mut fatal = if self.is_readable(pieces, [usize::MAX; 2]) { 3 } else { 0 };
-        for (index, first) in nodes.iter().enumerate() {
-            for second in &nodes[index..] {
-                if !self.is_readable(pieces, [*first, *second]) {
+        self.fatal_failures_of(pieces, |disk| self.domain(disk))
+    }
+
+    /// Like [`Self::fatal_failures`], if the disks with the same `unit` fail together.
+    pub(super) fn fatal_failures_of(&self, pieces: &[Piece], unit: impl Fn(&Disk) -> usize) -> usize {
+        let units: Vec<_> = pieces.iter().map(|piece| unit(&self.disks[piece.disk])).collect();
+        let mut fatal = if self.is_readable_without(pieces, |_| false) { 3 } else { 0 };
+        for (index, first) in units.iter().enumerate() {
+            for second in &units[index..] {
+                if !self.is_readable_without(pieces, |disk| [*first, *second].contains(&unit(disk))) {
                     fatal = fatal.min(if first == second { 1 } else { 2 });
                 }
             }
@@ -208,21 +257,27 @@ impl Cloud {
         let Some(pieces) = place(target).or_else(|| place(ErasureCode::Copies)) else {
             for code in [target, ErasureCode::Copies] {
                 let has_space = |disk: &&Disk| {
-                    disk.member.state == State::Active && disk.space().upload_bytes() >= piece_bytes(code)
+                    let is_active = disk.member.state == State::Active && !disk.member.is_standby;
+                    is_active && disk.space().upload_bytes() >= piece_bytes(code)
                 };
-                let nodes: BTreeSet<_> =
-                    self.disks.iter().filter(has_space).map(|disk| disk.member.node).collect();
-                assert!(nodes.len() < code.slots(), "an upload was refused although {nodes:?} have space");
+                let domains: BTreeSet<_> =
+                    self.disks.iter().filter(has_space).map(|disk| self.domain(disk)).collect();
+                let needed = if code == ErasureCode::Copies { self.promise.domains } else { code.slots() };
+                assert!(domains.len() < needed, "an upload was refused although {domains:?} have space");
             }
             return false;
         };
         let all_on = self.disks.iter().all(|disk| disk.is_on);
         let running = topology.count_domains((0..self.disks.len()).filter(|disk| self.disks[*disk].is_on));
+        let is_mirror = self.promise.domains <= 2;
         // The last running node takes uploads if it has two disks.
-        let promised = if all_on { topology.promised_tolerance(target) } else { usize::from(running > 1) };
+        let promised = match all_on {
+            true => topology.promised_tolerance(target),
+            false => usize::from(running > 1 && !is_mirror),
+        };
         assert!(self.fatal_failures(&pieces) > promised, "an upload lacks redundancy: {pieces:?}");
         let has_two_disks = pieces.iter().any(|piece| piece.disk != pieces[0].disk);
-        assert!(all_on || has_two_disks, "an upload is on one disk: {pieces:?}");
+        assert!(all_on || is_mirror || has_two_disks, "an upload is on one disk: {pieces:?}");
         for piece in &pieces {
             self.disks[piece.disk].used_bytes += piece_bytes(piece.code);
         }
@@ -243,6 +298,11 @@ impl Cloud {
     /// changed.
     pub(crate) fn round(&mut self, success_rate: f64) -> bool {
         let mut model = self.model();
+        if let Some(preference) = self.preference
+            && self.adopt_promise(&model.next_promise(preference))
+        {
+            return true;
+        }
         let map = model.next_map();
         let mut has_changed = map != self.map;
         for slots in map.groups() {

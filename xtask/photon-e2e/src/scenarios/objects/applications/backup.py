@@ -154,7 +154,9 @@ def check_lost_disk() -> None:
     shutil.rmtree("cloud/lightningstor/extents")
     spawn("up", os.environ["PHOTON"], "up", "--data", "cloud")
     wait_for("the problems", lambda: "disk-missing" in problems() and "objects-lost" in problems())
-    photon(f"storage disk remove {photon_json('storage disk list')[0]['id']} --yes")
+    remove = f"storage disk remove {photon_json('storage disk list')[0]['id']} --yes"
+    photon(remove, "--accept-data-loss")
+    photon(f"{remove} --accept-data-loss")
     wait_for("an upload", lambda: outcome(put, key="after", size=100_000) == "ok")
     s3.delete_object(Bucket="work", Key="after")
     # A backup takes unchanged objects from the previous one, so it succeeds although none can be read.
@@ -207,9 +209,10 @@ Path("passphrase").write_text("correct horse")
 for directory in ["repository", "fresh", "archives"]:
     os.mkdir(directory)
 os.environ.update(PHOTON_PASSPHRASE_FILE=os.path.abspath("passphrase"), LIGHTNINGSTOR__DISKS__GRACE_S="0")
+os.environ["LIGHTNINGSTOR__DISKS__ACCEPT"] = "unchecked"
 os.environ["LIGHTNINGSTOR__DISKS__FOLDERS"] = json.dumps([os.path.abspath(f"cloud/disk-{number}") for number in range(6)])
 cloud = start_cloud()
-del os.environ["LIGHTNINGSTOR__DISKS__FOLDERS"]
+del os.environ["LIGHTNINGSTOR__DISKS__FOLDERS"], os.environ["LIGHTNINGSTOR__DISKS__ACCEPT"]
 wait_for("six disks", lambda: [disk["slots"] for disk in photon_json("storage disk list")] == [1024] * 6)
 s3 = client(new_key())
 fill()

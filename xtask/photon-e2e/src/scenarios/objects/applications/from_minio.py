@@ -5,7 +5,7 @@ import hashlib
 from pathlib import Path
 from typing import Any
 
-from harness import DENIED, S3, client, equal, member, outcome, photon, post_form, send, start_cloud
+from harness import DENIED, S3, client, equal, member, new_key, outcome, photon, post_form, send, start_cloud
 
 KEY = {"endpoint": S3, "region": "auto", "access_key": "minioadmin", "secret_key": "minio secret/+"}
 IMPORT = "storage key import minioadmin --secret-key-file secret"
@@ -20,7 +20,7 @@ def encode(digest: bytes) -> str:
 def imported_id_stays_with_its_project() -> None:
     shop = member("shop")
     other = member("other")
-    Path("secret").write_text(f"{KEY['secret_key']}\r\n")
+    Path("secret").write_text(f"\ufeff{KEY['secret_key']}\r\n", encoding="utf-8")
     shop(IMPORT)
     other(IMPORT, fails_with="in use, or reserved")
     shop("storage key delete minioadmin")
@@ -91,6 +91,20 @@ def unimplemented_fields_are_refused(s3: Any) -> None:
     equal(outcome(s3.delete_bucket_replication, Bucket="plain"), DENIED)
 
 
+def key_covers_buckets_of_its_project() -> None:
+    owner = client(new_key())
+    owner.create_bucket(Bucket="logs")
+    s3 = client(new_key("--bucket logs --bucket tenant-*"))
+    for bucket in "tenant-a", "logs-old":
+        owner.create_bucket(Bucket=bucket)
+    for bucket, expected in ("logs", "ok"), ("tenant-a", "ok"), ("logs-old", DENIED):
+        equal(outcome(s3.put_object, Bucket=bucket, Key="a"), expected, bucket)
+    equal(outcome(s3.copy_object, Bucket="logs", Key="b", CopySource="tenant-a/a"), "ok")
+    equal(outcome(s3.copy_object, Bucket="logs", Key="b", CopySource="logs-old/a"), DENIED)
+    client(KEY).create_bucket(Bucket="tenant-foreign")
+    equal(outcome(s3.put_object, Bucket="tenant-foreign", Key="a"), DENIED)
+
+
 def main() -> None:
     start_cloud()
     imported_id_stays_with_its_project()
@@ -98,6 +112,9 @@ def main() -> None:
     any_region_is_accepted(s3)
     settings_are_read_back(s3)
     unimplemented_fields_are_refused(s3)
+    key_covers_buckets_of_its_project()
+    for path in "live", "ready", "cluster":
+        equal(send("GET", f"{S3}/minio/health/{path}").status, 200, path)
 
 
 main()
