@@ -52,6 +52,7 @@ const CLOUD_WIDE: &[&str] = &[
     "session",
     "silence",
     "status",
+    "storage copies",
     "storage disk",
     "storage doctor",
     "storage orphan",

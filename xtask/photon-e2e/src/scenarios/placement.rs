@@ -39,6 +39,10 @@ pub(super) async fn damaged_and_missing_copies_do_not_count_as_redundancy(run: R
     script(run, "placement/damage.sh").await
 }
 
+pub(super) async fn node_without_disks_serves_objects_and_a_small_one_gets_advice(run: Run) -> Result<()> {
+    script(run, "placement/no_disks.sh").await
+}
+
 async fn run_case(run: Run, case: &str) -> Result<()> {
     symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
     let variables = vec![("CASE", case.to_owned()), ("SEED", run.seed.to_string())];

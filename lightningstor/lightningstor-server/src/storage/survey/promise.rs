@@ -55,7 +55,8 @@ impl Survey {
             Limit::Space => (
                 format!("{name} is too small, and limits the space for {} copies", copies_max + 1),
                 format!(
-                    "add a disk; to keep the copies: `{more_copies}`; for more space: `{more_space} --reduce-redundancy`"
+                    "add a disk; to keep the copies: `{more_copies}`; for more space: \
+                     `photon storage copies --at-most {copies_max} --reduce-redundancy`"
                 ),
             ),
         };

@@ -13,6 +13,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Flaredb    12 objects::clients_of_minio_work_unchanged "root ip python3 nft iptables qemu-system-x86_64 qemu-img",
     Gate Flaredb    15 placement::full_nodes_refuse_uploads_and_keep_objects_redundant "root ip python3 nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    45 placement::small_node_joins_without_harm_and_removals_keep_last_copies "root ip python3 nft iptables qemu-system-x86_64 qemu-img",
+    Full Flaredb    30 placement::node_without_disks_serves_objects_and_a_small_one_gets_advice "root ip jq curl nft qemu-system-x86_64 qemu-img",
     Full Flaredb   135 placement::nearly_full_storage_survives_outages_replacements_and_drains "root ip python3 nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb   175 placement::objects_converge_to_the_scheme_after_growth_and_repairs "root ip python3 nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb   145 placement::restarted_node_catches_up_and_equal_nodes_fill_evenly "root ip python3 nft iptables qemu-system-x86_64 qemu-img",
