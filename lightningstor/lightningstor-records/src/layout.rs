@@ -12,7 +12,7 @@ metadata_store::declare_records! {
     /// The promised copies, and the disks that they count on. Lost disks lower them.
     PROMISE = "cluster/promise", Keep, Restore;
     /// The result of the last search for unreadable objects, while any are or a disk is absent.
-    LOSSES = "cluster/losses", Discard, Discard;
+    LOSSES = "cluster/losses", Keep, Discard;
     /// The map from placement groups to disks.
     PLACEMENT = "cluster/placement", Keep, Restore;
     /// The cloud's scheme. Reads do not depend on it.
