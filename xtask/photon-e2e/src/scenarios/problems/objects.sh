@@ -11,7 +11,10 @@ join_with_full_disk() {
     join "$1"
 }
 
-use_folders() { LIGHTNINGSTOR__DISKS__FOLDERS=$(jq -cn '$ARGS.positional' --args "${@/#/$PWD/}"); }
+use_folders() {
+    LIGHTNINGSTOR__DISKS__FOLDERS=$(jq -cn '$ARGS.positional' --args "${@/#/$PWD/}")
+    export LIGHTNINGSTOR__DISKS__FOLDERS
+}
 # set_folders FOLDER...: restarts n1 with them.
 set_folders() {
     stop n1 TERM
