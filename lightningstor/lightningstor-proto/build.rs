@@ -14,6 +14,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "photon/lightningstor/v1/protection.proto",
         "photon/lightningstor/v1/recovery.proto",
         "photon/lightningstor/v1/replication.proto",
+        "photon/lightningstor/v1/site_objects.proto",
         "photon/lightningstor/v1/webhooks.proto",
     ];
     let descriptors = protox::compile(files, ["proto"])?;

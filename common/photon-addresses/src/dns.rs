@@ -1,25 +1,28 @@
 //! Keeps the DNS records owned by load balancers and floating IPs in sync with their addresses.
 
 mod hosts;
+mod served;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
+    sync::Arc,
     time::Duration,
 };
 
 use flashdns_proto::v1::{
-    CheckOwnedNameRequest, OwnedName, SetOwnedNamesRequest, host_names_client::HostNamesClient,
-    owned_names_client::OwnedNamesClient,
+    ChangeOwnedNamesRequest, CheckOwnedNameRequest, OwnedName, SetOwnedNamesRequest,
+    host_names_client::HostNamesClient, owned_names_client::OwnedNamesClient,
 };
 use photon_runtime::{Condition, ConfigError, Context, advice::from_service, next_tick};
-use tokio::time::Instant;
-use tonic::{Status, transport::Channel};
+use tokio::{sync::Notify, time::Instant};
+use tonic::{Code, Status, transport::Channel};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval while this process has no names to publish.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Names are republished at this interval, which repairs records that were changed by force.
+/// A change sends only its own names. All names are sent at this interval, which repairs records that were changed
+/// by force.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Addresses by DNS name.
@@ -28,9 +31,9 @@ pub type Names = BTreeMap<String, BTreeSet<IpAddr>>;
 /// FlashDNS accepts this many names of a service.
 const NAMES_MAX: usize = 3_000;
 
-/// The DNS names of a service's resources.
+/// The DNS names of a service's resources. A clone is cheap to make, and to compare with its original.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ResourceNames(BTreeMap<String, Entry>);
+pub struct ResourceNames(Arc<BTreeMap<String, Entry>>);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Entry {
@@ -38,6 +41,8 @@ struct Entry {
     resource: String,
     project: Option<String>,
     addresses: BTreeSet<IpAddr>,
+    alias: String,
+    replaces_records: bool,
 }
 
 impl ResourceNames {
@@ -55,9 +60,9 @@ impl ResourceNames {
             kind,
             resource: resource.to_owned(),
             project: project.map(str::to_owned),
-            addresses: BTreeSet::new(),
+            ..Entry::default()
         };
-        let entry = self.0.entry(name.to_owned()).or_insert_with(new_entry);
+        let entry = Arc::make_mut(&mut self.0).entry(name.to_owned()).or_insert_with(new_entry);
         if project.is_none() && entry.project.is_some() {
             *entry = new_entry();
         }
@@ -66,29 +71,59 @@ impl ResourceNames {
         }
     }
 
+    /// Publishes a name as a CNAME record for `target`, where its zone allows that. `project` is as in
+    /// [`Self::add`].
+    pub fn set_alias(&mut self, name: &str, project: Option<&str>, target: &str) {
+        if let Some(entry) = self.entry_of(name, project) {
+            target.clone_into(&mut entry.alias);
+        }
+    }
+
+    /// Lets a name replace address records that no service manages. `project` is as in [`Self::add`].
+    pub fn allow_replacement(&mut self, name: &str, project: Option<&str>) {
+        if let Some(entry) = self.entry_of(name, project) {
+            entry.replaces_records = true;
+        }
+    }
+
+    fn entry_of(&mut self, name: &str, project: Option<&str>) -> Option<&mut Entry> {
+        Arc::make_mut(&mut self.0).get_mut(name).filter(|entry| entry.project.as_deref() == project)
+    }
+
     fn to_request(&self, owner: &str) -> SetOwnedNamesRequest {
-        let to_owned_name = |(name, entry): (&String, &Entry)| OwnedName {
-            name: name.clone(),
-            addresses: entry.addresses.iter().map(ToString::to_string).collect(),
-            resource_kind: entry.kind.to_owned(),
-            resource: entry.resource.clone(),
-            project_id: entry.project.clone().unwrap_or_default(),
-        };
         let mut names: Vec<OwnedName> = self.0.iter().map(to_owned_name).collect();
         names.sort_by_key(|name| !name.project_id.is_empty());
         names.truncate(NAMES_MAX);
         SetOwnedNamesRequest { owner: owner.to_owned(), names }
     }
+
+    fn changes_since(&self, previous: &Self, owner: &str) -> ChangeOwnedNamesRequest {
+        let changed = self.0.iter().filter(|(name, entry)| previous.0.get(*name) != Some(entry));
+        let removed = previous.0.keys().filter(|name| !self.0.contains_key(*name));
+        ChangeOwnedNamesRequest {
+            owner: owner.to_owned(),
+            names: changed.map(to_owned_name).collect(),
+            removed_names: removed.cloned().collect(),
+        }
+    }
+}
+
+fn to_owned_name((name, entry): (&String, &Entry)) -> OwnedName {
+    OwnedName {
+        name: name.clone(),
+        addresses: entry.addresses.iter().map(ToString::to_string).collect(),
+        resource_kind: entry.kind.to_owned(),
+        resource: entry.resource.clone(),
+        project_id: entry.project.clone().unwrap_or_default(),
+        alias: entry.alias.clone(),
+        replaces_records: entry.replaces_records,
+    }
 }
 
 impl From<Names> for ResourceNames {
     fn from(names: Names) -> Self {
-        Self(
-            names
-                .into_iter()
-                .map(|(name, addresses)| (name, Entry { addresses, ..Entry::default() }))
-                .collect(),
-        )
+        let entry = |(name, addresses)| (name, Entry { addresses, ..Entry::default() });
+        Self(Arc::new(names.into_iter().map(entry).collect()))
     }
 }
 
@@ -101,6 +136,7 @@ pub struct Publisher {
     client: Option<OwnedNamesClient<Channel>>,
     hosts: Option<HostNamesClient<Channel>>,
     owner: &'static str,
+    changes: Arc<Notify>,
 }
 
 impl Publisher {
@@ -111,7 +147,7 @@ impl Publisher {
     pub fn new(owner: &'static str, url: Option<&str>, context: &Context) -> Result<Self, ConfigError> {
         let channel = url.map(|url| crate::channel("dns_api", url, context)).transpose()?;
         let hosts = channel.clone().map(HostNamesClient::new);
-        Ok(Self { client: channel.map(OwnedNamesClient::new), hosts, owner })
+        Ok(Self { client: channel.map(OwnedNamesClient::new), hosts, owner, changes: Arc::default() })
     }
 
     /// Checks that the service may own `name`, and returns its canonical form. An empty name means no name.
@@ -135,6 +171,19 @@ impl Publisher {
     /// # Errors
     /// If the name is not in such a zone, or has other records.
     pub async fn check_for(&self, name: &str, project: Option<&str>) -> Result<String, Status> {
+        self.check_name(name, project, false).await
+    }
+
+    /// Like [`Self::check_for`]. With `replaces_records`, the name may have records that no service manages.
+    ///
+    /// # Errors
+    /// As for [`Self::check_for`].
+    pub async fn check_name(
+        &self,
+        name: &str,
+        project: Option<&str>,
+        replaces_records: bool,
+    ) -> Result<String, Status> {
         if name.is_empty() {
             return Ok(String::new());
         }
@@ -146,6 +195,7 @@ impl Publisher {
             owner: self.owner.to_owned(),
             name: name.to_owned(),
             project_id: project.unwrap_or_default().to_owned(),
+            replaces_records,
         };
         let result = client.check_owned_name(request).await;
         let response = result.map_err(|status| from_service("FlashDNS", &status))?;
@@ -165,6 +215,11 @@ impl Publisher {
         });
     }
 
+    /// Makes the publishing task ask for the desired names now, instead of at its next poll.
+    pub fn wake(&self) {
+        self.changes.notify_one();
+    }
+
     /// Like [`Self::spawn`], for names whose resources are known. A name that FlashDNS refuses becomes a warning.
     pub fn publish<F: Future<Output = Option<ResourceNames>> + Send>(
         &self,
@@ -175,27 +230,23 @@ impl Publisher {
         let owner = self.owner;
         let shutdown = context.tasks.shutdown();
         let notice = context.health.notice("DNS names");
+        let changes = Arc::clone(&self.changes);
         let reconcile = async move {
-            let mut published: Option<(ResourceNames, Instant)> = None;
+            let mut published: Option<Published> = None;
             loop {
-                let has_names = published.as_ref().is_some_and(|(names, _)| !names.0.is_empty());
-                next_tick(if has_names { POLL_INTERVAL } else { IDLE_POLL_INTERVAL }).await;
+                let has_names = published.as_ref().is_some_and(|published| !published.names.0.is_empty());
+                tokio::select! {
+                    () = next_tick(if has_names { POLL_INTERVAL } else { IDLE_POLL_INTERVAL }) => {}
+                    () = changes.notified() => {}
+                }
                 let Some(names) = desired().await else {
                     if published.take().is_some() {
                         notice.ok();
                     }
                     continue;
                 };
-                if published.as_ref().is_some_and(|(previous, published_at)| {
-                    *previous == names && published_at.elapsed() < RESYNC_INTERVAL
-                }) {
-                    continue;
-                }
-                match client.set_owned_names(names.to_request(owner)).await {
-                    Ok(response) => {
-                        report(&response.into_inner().problems, &notice);
-                        published = Some((names, Instant::now()));
-                    }
+                match send(&mut client, owner, names, published.take(), &notice).await {
+                    Ok(sent) => published = Some(sent),
                     Err(status) => tracing::debug!(error = status.message(), "FlashDNS is unavailable"),
                 }
             }
@@ -204,6 +255,43 @@ impl Publisher {
             shutdown.run_until_cancelled(reconcile).await;
         });
     }
+}
+
+/// The names that FlashDNS has accepted.
+struct Published {
+    names: ResourceNames,
+    /// When all of them were last sent.
+    synced_at: Instant,
+    has_problems: bool,
+}
+
+/// Sends the names that have changed, or all of them if that is due.
+async fn send(
+    client: &mut OwnedNamesClient<Channel>,
+    owner: &str,
+    names: ResourceNames,
+    previous: Option<Published>,
+    notice: &Condition,
+) -> Result<Published, Status> {
+    if let Some(previous) = previous.filter(|previous| previous.synced_at.elapsed() < RESYNC_INTERVAL) {
+        if previous.names == names {
+            return Ok(Published { names, ..previous });
+        }
+        // Only the complete list shows whether a problem has ended.
+        if !previous.has_problems && names.0.len().max(previous.names.0.len()) <= NAMES_MAX {
+            match client.change_owned_names(names.changes_since(&previous.names, owner)).await {
+                Ok(response) if response.get_ref().problems.is_empty() => {
+                    return Ok(Published { names, ..previous });
+                }
+                // Release 0.4 accepts only the complete list.
+                Err(status) if status.code() != Code::Unimplemented => return Err(status),
+                _ => {}
+            }
+        }
+    }
+    let problems = client.set_owned_names(names.to_request(owner)).await?.into_inner().problems;
+    report(&problems, notice);
+    Ok(Published { names, synced_at: Instant::now(), has_problems: !problems.is_empty() })
 }
 
 fn report(problems: &[String], notice: &Condition) {

@@ -199,6 +199,19 @@ impl<'a> Transaction<'a> {
         Ok(())
     }
 
+    /// Changes the value that this transaction already writes at `key`.
+    ///
+    /// # Errors
+    /// If the record cannot be encoded as JSON.
+    pub fn amend<E: Entity>(&mut self, key: &str, record: &E) -> Result<(), CommitError> {
+        for write in self.commit.writes.iter_mut().filter(|write| write.key() == key) {
+            if let Write::Put { value, .. } = write {
+                *value = metadata_store::rewrite(key, record, value)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns a restored record, which this transaction has written, to the project file that created it.
     ///
     /// # Errors

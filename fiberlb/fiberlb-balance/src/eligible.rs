@@ -15,6 +15,8 @@ pub(crate) struct EligibleMembers {
     pub(crate) wheels: [Wheel; 2],
     /// For each position in the pool, whether the member is on a wheel.
     pub(crate) is_eligible: Box<[bool]>,
+    /// A member is left out only because it is unchecked.
+    pub(crate) awaits_first_check: bool,
 }
 
 impl EligibleMembers {
@@ -41,7 +43,11 @@ impl EligibleMembers {
 
         let mut is_eligible = vec![false; slots.len()];
         eligible.iter().flatten().for_each(|candidate| is_eligible[candidate.position] = true);
-        Self { wheels: eligible.map(|tier| Wheel::new(&tier)), is_eligible: is_eligible.into() }
+        Self {
+            wheels: eligible.map(|tier| Wheel::new(&tier)),
+            is_eligible: is_eligible.into(),
+            awaits_first_check: needs_check && states.contains(&State::Unchecked),
+        }
     }
 
     /// Whether the member at this position gets requests now.

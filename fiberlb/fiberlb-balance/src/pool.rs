@@ -83,6 +83,11 @@ impl<T> Pool<T> {
         self.eligible.load().wheels.iter().any(|wheel| wheel.len() > 0)
     }
 
+    /// Whether a member may still become eligible through its first health check.
+    pub fn awaits_first_check(&self) -> bool {
+        self.eligible.load().awaits_first_check
+    }
+
     pub(crate) fn position(&self, id: u128) -> Option<usize> {
         self.slots.binary_search_by_key(&id, |slot| slot.member.id).ok()
     }

@@ -31,6 +31,7 @@ mod schedule;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use metadata_store::{Cache, CacheLimits, Entity, MetadataStore, Version};
+use photon_addresses::dns::ResourceNames;
 use photon_records::{read, unix_ms};
 use photon_runtime::{Budget, Context, StartError, errors::chain};
 use serde::{Deserialize, Serialize};
@@ -57,13 +58,16 @@ pub(crate) use self::{
     schedule::{Failure, NO_LISTENER_MESSAGE, OVERDUE_MESSAGE, OrderStatus},
 };
 use crate::{
+    desired_state::DesiredState,
     editor::{ClaimOrder, EditError, Editor, OrderStep, RecordOrderStep},
+    host_names::covers,
     metadata::{
         acme::AcmeRecord,
         keys::{self, Kind},
         records::CertificateRecord,
     },
     nodes::NodeCache,
+    published,
 };
 
 const CONCURRENT_ORDERS_MAX: usize = 8;
@@ -73,6 +77,9 @@ const ORDER_TIMEOUT: Duration = Duration::from_secs(120);
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// How long to wait for the cache to reflect an order's last write. Also the retry delay after a store error.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
+
+/// How long an order waits for its hosts' managed DNS names, because CAs limit failed validations.
+const DNS_NAMES_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts the orders that are due.
 struct OrderProcessor {
@@ -126,6 +133,22 @@ pub(crate) fn start(
     };
     context.tasks.spawn("acme", Arc::new(processor).run());
     Ok(if is_configured { editor.with_acme() } else { editor })
+}
+
+/// The project's managed DNS names through which a CA reaches a certificate's hosts.
+fn managed_names(state: &DesiredState, project: &str, acme: &AcmeRecord) -> ResourceNames {
+    let mut names = ResourceNames::default();
+    let hosts = if acme.uses_dns() { &[] } else { &acme.hosts[..] };
+    for (id, balancer) in &state.balancers {
+        for (name, _) in balancer.dns_names() {
+            if hosts.iter().any(|host| covers(name.trim_end_matches('.'), host))
+                && state.project_of(*id) == project
+            {
+                names.add(name, published::KIND, "", None, []);
+            }
+        }
+    }
+    names
 }
 
 fn watch(editor: &Editor, prefix: String) -> Cache {
@@ -251,8 +274,19 @@ impl OrderProcessor {
         let stored = read::<AcmeCertificate>(self.editor.store(), &key).await?;
         let (read_version, unclaimed) =
             stored.and_then(|(version, record)| Some((version, record.acme?))).unwrap_or_default();
-        let responders =
-            &Box::pin(self.editor.challenge_listeners(project, &unclaimed, read_version)).await?;
+        let state = Box::pin(self.editor.challenge_state(project, &unclaimed, read_version)).await?;
+        let responders = &Responders::select(&state, project, &unclaimed.hosts);
+        let names = managed_names(&state, project, &unclaimed);
+        drop(state);
+        if names != ResourceNames::default() {
+            let served = self.editor.cloud.dns.wait_until_served(&names, true, DNS_NAMES_TIMEOUT);
+            let has_waited = self.stopping.run_until_cancelled(Box::pin(served)).await.is_some();
+            let version =
+                read::<AcmeCertificate>(self.editor.store(), &key).await?.map(|(version, _)| version);
+            if !has_waited || version != Some(read_version) {
+                return Ok(version.unwrap_or_default());
+            }
+        }
         let has_zones = Box::pin(self.has_zones(project, &unclaimed, responders)).await?;
         let claim = Uuid::now_v7();
         let is_answered = !responders.attempts(&unclaimed, has_zones).is_empty();

@@ -1,4 +1,4 @@
-//! Clients for PrismNET, PlasmaVMC and FlashDNS. Proxied requests never wait for these services.
+//! Clients for PrismNET, PlasmaVMC, FlashDNS and LightningSTOR. Proxied requests never wait for these services.
 
 pub(crate) mod instance_members;
 pub(crate) mod membership;
@@ -14,6 +14,7 @@ use std::{
 use flashdns_proto::v1::{
     CheckAcmeChallengeRequest, SetAcmeChallengeRequest, owned_names_client::OwnedNamesClient,
 };
+use lightningstor_proto::v1::{GetSiteObjectRequest, site_objects_client::SiteObjectsClient};
 use photon_addresses::{channel, dns::Publisher};
 use photon_records::{Holder, declarations::dry_run};
 use photon_runtime::{ConfigError, Context, advice::from_service};
@@ -46,6 +47,7 @@ pub(crate) struct Cloud {
     pub(crate) networks: Option<Channel>,
     pub(crate) instances: Option<Channel>,
     pub(crate) zones: Option<Channel>,
+    pub(crate) storage: Option<Channel>,
     pub(crate) dns: Publisher,
 }
 
@@ -57,6 +59,7 @@ impl Cloud {
             networks: open("networks_api", &config.networks_api)?,
             instances: open("instances_api", &config.instances_api)?,
             zones: open("dns_api", &config.dns_api)?,
+            storage: open("storage_api", &config.storage_api)?,
             dns: Publisher::new(SERVICE, config.dns_api.as_deref(), context)?,
         })
     }
@@ -136,6 +139,20 @@ impl Cloud {
                 network: parse(&vip.network_id)?,
             },
         ))
+    }
+
+    /// Checks that a project has a bucket.
+    pub(crate) async fn check_bucket(&self, project: &str, bucket: &str) -> Result<(), Status> {
+        let channel = self.storage.clone();
+        let channel =
+            channel.ok_or_else(|| Status::failed_precondition("buckets need the setting storage_api"))?;
+        let request = GetSiteObjectRequest {
+            project_id: project.to_owned(),
+            bucket: bucket.to_owned(),
+            ..GetSiteObjectRequest::default()
+        };
+        into_message("LightningSTOR", SiteObjectsClient::new(channel).get_site_object(request).await)
+            .map(drop)
     }
 
     fn owned_names(&self) -> Result<OwnedNamesClient<Channel>, Status> {

@@ -57,6 +57,8 @@ pub struct Config {
     /// URL of FlashDNS's control API. Without it, load balancers have no DNS names and no wildcard
     /// certificates from ACME.
     pub dns_api: Option<String>,
+    /// URL of LightningSTOR's control API. Without it, sites cannot serve buckets.
+    pub storage_api: Option<String>,
     /// Size at which a project's access log is rotated. One rotated file is kept.
     pub access_log_bytes_max: u64,
     /// How long the old process keeps serving its connections after a reload. Does not apply to the embedded
@@ -153,6 +155,7 @@ impl Default for Config {
             networks_api: None,
             instances_api: None,
             dns_api: None,
+            storage_api: None,
             access_log_bytes_max: 32 << 20,
             reload_drain_timeout_ms: 3_600_000,
             reserved_ports: reserved.map(Ports).to_vec(),

@@ -25,6 +25,10 @@ mod ports;
 mod projects;
 mod read;
 mod secrets;
+mod site_addresses;
+mod site_definitions;
+mod site_members;
+mod site_policies;
 mod sites;
 mod transaction;
 mod trees;
@@ -63,6 +67,9 @@ pub(crate) use self::{
     projects::{CloseProject, LimitProject},
     read::decode_member,
     secrets::{JoinSecrets, StoreSecret},
+    site_addresses::{ReleaseAddresses, RevertAddress},
+    site_definitions::{CreateSite, UpdateSite},
+    site_policies::{DeleteSitePolicy, PutSitePolicy},
 };
 use crate::{
     certificates::{Vault, VaultError},
@@ -254,6 +261,8 @@ pub(crate) struct Editor {
     pub(crate) applications_gate: FeatureGate,
     /// Opens when all nodes understand sites, members' DNS names and the later settings of access rules.
     owners_gate: FeatureGate,
+    /// Opens when all nodes understand buckets, compression, and the address changes and policies of sites.
+    pub(crate) release_gate: FeatureGate,
     pub(crate) metadata: MetadataBudget,
     cleanups: Cleanups<Cleanup>,
     /// This process's plans, which spare reading the host names of the whole cloud.
@@ -266,6 +275,7 @@ impl Editor {
             cleanups: Cleanups::new(store.clone(), keys::CLEANUPS),
             plans: None,
             owners_gate: FeatureGate::open(),
+            release_gate: FeatureGate::open(),
             runner: TransactionRunner::new(store),
             reserved_ports: reserved_ports.into(),
             allows_duplicate_names: false,
@@ -310,6 +320,10 @@ impl Editor {
 
     pub(crate) fn with_owners_gate(self, owners_gate: FeatureGate) -> Self {
         Self { owners_gate, ..self }
+    }
+
+    pub(crate) fn with_release_gate(self, release_gate: FeatureGate) -> Self {
+        Self { release_gate, ..self }
     }
 
     pub(crate) fn with_plans(self, plans: Option<watch::Receiver<Arc<Plan>>>) -> Self {

@@ -41,6 +41,9 @@ use crate::{
     plan::Pool,
 };
 
+/// The object that a bucket serves for a directory.
+pub(crate) const INDEX_PAGE: &str = "index.html";
+
 /// A listener's compiled request handling. Unchanged access rules and policies are shared with the previous
 /// plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -60,6 +63,9 @@ pub(crate) struct Handling {
     pub(crate) rewrite: Option<Arc<RewriteRecord>>,
     pub(crate) access_log: bool,
     pub(crate) abort_on_close: bool,
+    pub(crate) compresses: bool,
+    /// One of the listener's pools serves a bucket, so a directory's path also names its index page.
+    pub(crate) serves_bucket: bool,
     /// The listener routes or strips by path, so members get the normalized path.
     normalizes_path: bool,
     replaces_forwarded: bool,
@@ -90,6 +96,8 @@ impl Handling {
             rewrite: record.rewrite.shared(),
             access_log: record.access_log,
             abort_on_close: record.abort_on_close,
+            compresses: record.compresses,
+            serves_bucket: false,
             access: AccessControl::from_record(access, record),
             access_rules: AccessRules::from_record(access_rules, record),
             body_bytes_max: record.body_bytes_max,
@@ -129,6 +137,20 @@ impl Handling {
     /// The response to a CA that validates a pending HTTP-01 challenge.
     pub(crate) fn challenge_response(&self, request: &Request<'_>) -> Option<LocalResponse> {
         self.challenges.as_ref()?.respond(request)
+    }
+
+    /// Returns the logins that a request must pass, or the response that refuses it. `rewrite` is that of the
+    /// request's route.
+    pub(crate) fn check_access_rules(
+        &self,
+        request: &Request<'_>,
+        client: IpAddr,
+        rewrite: Option<&RewriteRecord>,
+    ) -> Result<Vec<Login>, LocalResponse> {
+        match &self.access_rules {
+            Some(rules) => rules.check(request, client, rewrite, self.serves_bucket),
+            None => Ok(Vec::new()),
+        }
     }
 
     /// Whether the access rules keep a client's header with this name from the members.

@@ -71,6 +71,7 @@ mod persistence;
 mod plan;
 mod proxy;
 mod proxy_protocol;
+mod published;
 mod quota;
 mod reconciler;
 mod reports;

@@ -25,6 +25,7 @@ use std::{
 use fiberlb_balance::Member;
 use imbl::OrdMap;
 use metadata_store::Version;
+use tonic::transport::Channel;
 use uuid::Uuid;
 
 pub(crate) use self::{
@@ -64,7 +65,7 @@ pub(crate) struct Plan {
     pub(crate) listeners: BTreeMap<SocketAddr, Arc<Listener>>,
     /// The listener of each UDP port.
     pub(crate) udp_listeners: BTreeMap<SocketAddr, Arc<Listener>>,
-    /// The listeners with host names.
+    /// The listeners with host names, at their current and previous addresses.
     pub(crate) sites: ListenerTable,
     /// The listeners without host names, from which `listeners` and `udp_listeners` are derived.
     tcp_defaults: ListenerTable,
@@ -83,6 +84,8 @@ pub(crate) struct Plan {
     pub(crate) certificates: Certificates,
     /// Unseals the certificates' private keys.
     pub(crate) vault: Arc<Vault>,
+    /// The connection to LightningSTOR, for the pools that serve a bucket.
+    storage: Option<Channel>,
     /// The floating addresses. Every node is ready to serve them, whether or not it holds them.
     pub(crate) addresses: BTreeMap<IpAddr, FloatingAddress>,
     /// Listeners that depend on records that only a newer release can read. Some of them are in none of the
@@ -103,6 +106,8 @@ pub(crate) struct Listener {
     pub(crate) connections_max: u32,
     /// A client that neither sends nor receives data for this long is disconnected.
     pub(crate) client_data_timeout: Duration,
+    /// Replaces `client_data_timeout` once a response has begun, unless an upload of known length is incomplete.
+    pub(crate) client_pause_timeout: Duration,
     pub(crate) member_connect_timeout: Duration,
     /// A member that neither sends nor receives data for this long is abandoned.
     pub(crate) member_data_timeout: Duration,
@@ -119,6 +124,8 @@ pub(crate) struct Listener {
     pub(crate) proxies: Vec<Cidr>,
     /// How the kernel balances the listener's packets before they reach its sockets, where possible.
     pub(crate) kernel_path: Option<KernelPath>,
+    /// The addresses that its site has left. They serve it too, but do not affect its status.
+    pub(crate) previous_addresses: Vec<SocketAddr>,
 }
 
 /// A pool's runtime configuration and members.
@@ -157,7 +164,26 @@ pub(crate) struct Target {
     pub(crate) proxy: Option<ProxyVersion>,
     /// The TLS configuration, or `None` for plaintext.
     pub(crate) tls: Option<Arc<MemberTls>>,
+    /// The bucket that answers instead of a server. The addresses are then unspecified.
+    pub(crate) bucket: Option<Arc<Bucket>>,
 }
+
+/// A bucket that a pool serves.
+#[derive(Debug)]
+pub(crate) struct Bucket {
+    /// The project that must own it.
+    pub(crate) project: String,
+    pub(crate) name: String,
+    pub(crate) storage: Option<Channel>,
+}
+
+impl PartialEq for Bucket {
+    fn eq(&self, other: &Self) -> bool {
+        self.project == other.project && self.name == other.name
+    }
+}
+
+impl Eq for Bucket {}
 
 /// The settings of a health check.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -209,6 +235,10 @@ impl Pool {
         self.source.members.get(&address).is_some_and(|member| member.is_restricted && member.guest.is_none())
     }
 
+    pub(crate) fn has_bucket(&self) -> bool {
+        self.source.record.as_ref().is_some_and(|record| record.bucket.is_some())
+    }
+
     /// The members of a disabled pool get no requests.
     pub(crate) fn is_enabled(&self) -> bool {
         self.source.record.as_ref().is_some_and(|record| record.is_enabled)
@@ -216,6 +246,20 @@ impl Pool {
 }
 
 impl Target {
+    /// A server that speaks plain HTTP/1.1.
+    pub(crate) fn plain(address: SocketAddr) -> Self {
+        Self {
+            address,
+            check_address: address,
+            host: None,
+            interface: None,
+            is_http2: false,
+            proxy: None,
+            tls: None,
+            bucket: None,
+        }
+    }
+
     /// The value of `Host` for the node's own requests to `port` of a member that has a host name.
     pub(crate) fn authority(&self, port: u16) -> Option<String> {
         let host = self.host.as_deref()?;
@@ -246,6 +290,15 @@ impl Plan {
     /// listeners.
     pub(crate) fn initial(vault: Arc<Vault>) -> Self {
         Self { vault, exports: Exports::open(), ..Self::default() }
+    }
+
+    pub(crate) fn with_storage(self, storage: Option<Channel>) -> Self {
+        Self { storage, ..self }
+    }
+
+    /// A served listener with its current address.
+    pub(crate) fn listener(&self, id: Uuid) -> Option<&(SocketAddr, Arc<Listener>)> {
+        self.served.get(&id)
     }
 
     /// Returns the ids of all listeners, including those that only have an error to report. May contain

@@ -6,7 +6,7 @@
 //! `dispatch` hands an accepted connection to `tcp` for TCP listeners, and to `client` otherwise. `client`
 //! routes each request to a member using the configuration of its `frontend`. `tls_stream` implements TLS;
 //! `http2` presents each HTTP/2 stream as a separate connection. `exchange` runs one request against one
-//! member, `auth_request` asks an auth server, and `tunnel` relays bytes after a protocol upgrade. `udp`
+//! member, `bucket` answers in place of a member, `compression` encodes responses, `auth_request` asks an auth server, and `tunnel` relays bytes after a protocol upgrade. `udp`
 //! handles datagrams. Message framing and serialization are in `fiberlb-http`, and member selection is in
 //! `fiberlb-balance`.
 //!
@@ -19,8 +19,10 @@
 //! - An idle connection holds no buffer, and eventually times out.
 
 mod auth_request;
+mod bucket;
 mod buffer;
 mod client;
+mod compression;
 mod connect;
 mod connection_limit;
 mod connection_pool;
@@ -45,8 +47,10 @@ mod upload;
 
 use std::{
     cell::{Cell, LazyCell, RefCell},
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
+    net::SocketAddr,
     rc::Rc,
+    sync::Arc,
     time::Duration,
 };
 
@@ -55,7 +59,10 @@ use photon_runtime::errors::chain;
 use tokio::sync::{Notify, mpsc};
 use uuid::Uuid;
 
-use self::{buffer::BufferPool, connection_pool::ConnectionPool, handshakes::Handshakes, http2::Http2Pool};
+use self::{
+    bucket::ObjectCache, buffer::BufferPool, connection_pool::ConnectionPool, handshakes::Handshakes,
+    http2::Http2Pool,
+};
 pub(crate) use self::{
     connection_limit::{ConnectionLimit, ProcessLimit},
     counters::{Counters, STATUS_CLASSES},
@@ -66,7 +73,10 @@ pub(crate) use self::{
     shared_port::route_connection,
     transport::Traffic,
 };
-use crate::{checks::FailingMember, plan::Target};
+use crate::{
+    checks::FailingMember,
+    plan::{HostRouter, Target},
+};
 
 /// The maximum number of member failures that a worker logs per second.
 const FAILURE_LOGS_MAX: u32 = 5;
@@ -89,6 +99,9 @@ pub(crate) struct WorkerContext {
     pub(crate) process_limit: ProcessLimit,
     /// The frontends that a host router can select, by listener.
     pub(crate) frontends: RefCell<HashMap<Uuid, Rc<Frontend>>>,
+    /// The routers by port, for a connection that has moved to a listener on all addresses.
+    pub(crate) routers: RefCell<BTreeMap<SocketAddr, Arc<HostRouter>>>,
+    objects: Rc<ObjectCache>,
     /// Scratch space for inspecting new connections.
     peek_buffer: RefCell<Vec<u8>>,
 }
@@ -106,6 +119,8 @@ impl WorkerContext {
             failures_logged: Cell::default(),
             activity: Notify::new(),
             frontends: RefCell::default(),
+            routers: RefCell::default(),
+            objects: Rc::default(),
             peek_buffer: RefCell::default(),
             process_limit,
         })
@@ -119,6 +134,7 @@ impl WorkerContext {
     pub(crate) fn tick(&self) {
         self.http1_pool.sweep();
         self.http2_pool.sweep();
+        self.objects.sweep();
         self.failures_logged.set(0);
     }
 

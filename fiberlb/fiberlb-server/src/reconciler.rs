@@ -3,18 +3,13 @@
 
 mod guests;
 mod isolation;
+mod moves;
+mod names;
 
-use std::{
-    collections::BTreeSet,
-    future::pending,
-    net::{IpAddr, Ipv4Addr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, future::pending, sync::Arc, time::Duration};
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use metadata_store::Version;
-use photon_addresses::dns::ResourceNames;
 use photon_projects::Projects;
 use photon_runtime::{BoxError, Context, aligned_interval, errors::chain, next_tick};
 use tokio::{
@@ -30,6 +25,7 @@ use crate::{
     nodes::NodeCache,
     plan::{Plan, Property},
     resolver,
+    status::NodeRecords,
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -53,9 +49,9 @@ pub(crate) struct Reconciler {
 impl Reconciler {
     pub(crate) fn start(self, context: &Context) {
         self.start_isolation(context);
-        let publisher = self.clone();
+        self.start_names(context);
+        context.spawn_watcher("previous addresses", self.clone().release_previous_addresses());
         let shutdown = context.tasks.shutdown();
-        self.editor.cloud.dns.publish(context, move || publisher.clone().dns_names());
         let reconciler = self.clone();
         let hosts_shutdown = shutdown.clone();
         context.tasks.spawn("host name member sync", async move {
@@ -71,9 +67,8 @@ impl Reconciler {
         self.nodes.first_living().await.is_ok_and(|first| first.as_ref() == Some(&self.node))
     }
 
-    /// Returns the plan and the live nodes' public addresses, if this node is the leader and its plan is
-    /// current.
-    async fn leader_state(&self) -> Option<(Arc<Plan>, Vec<IpAddr>)> {
+    /// Returns the plan and the live nodes, if this node is the leader and its plan is current.
+    async fn leader_state(&self) -> Option<(Arc<Plan>, NodeRecords)> {
         if !self.is_leader().await {
             return None;
         }
@@ -82,25 +77,7 @@ impl Reconciler {
         let plan = Arc::clone(&self.plans.borrow());
         let is_current =
             progress > Version::ABSENT && live_nodes.values().all(|node| node.version <= progress);
-        is_current.then(|| (plan, live_nodes.values().filter_map(|node| node.public_address).collect()))
-    }
-
-    async fn dns_names(self) -> Option<ResourceNames> {
-        let (plan, mut nodes) = self.leader_state().await?;
-        let mut names = ResourceNames::default();
-        if nodes.is_empty() {
-            nodes.push(Ipv4Addr::LOCALHOST.into());
-        }
-        for (id, balancer) in &plan.source.balancers {
-            for (name, is_restricted) in balancer.dns_names() {
-                let addresses =
-                    balancer.client_address().map_or_else(|| nodes.clone(), |address| vec![address]);
-                let label = if balancer.name.is_empty() { &id.to_string() } else { &balancer.name };
-                let project = is_restricted.then(|| plan.source.project_of(*id));
-                names.add(name, "load balancer", label, project, addresses);
-            }
-        }
-        Some(names)
+        is_current.then_some((plan, live_nodes))
     }
 
     /// Waits until the plan has something that `needs_work` selects.

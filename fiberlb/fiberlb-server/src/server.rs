@@ -20,7 +20,7 @@ use photon_registry::{ServiceInfo, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
     config::{check_address, check_writable_dir},
-    feature_level::{APPLICATIONS, OWNERS, PROJECT_ISOLATION},
+    feature_level::{APPLICATIONS, OWNERS, PROJECT_ISOLATION, RELEASE_0_5},
 };
 
 use crate::{
@@ -127,6 +127,7 @@ impl Service for FiberLb {
             .with_isolation(projects.clone(), context.feature_gate(PROJECT_ISOLATION))
             .with_applications_gate(context.feature_gate(APPLICATIONS))
             .with_owners_gate(context.feature_gate(OWNERS))
+            .with_release_gate(context.feature_gate(RELEASE_0_5))
             .with_plans(data_plane.as_ref().map(|(_, traffic)| traffic.plans.clone()));
         editor.start_cleanups(&context);
         if let Some((scoreboard, traffic)) = &data_plane {
@@ -175,7 +176,7 @@ fn start_data_plane(
 ) -> Result<(Scoreboard, NodeTraffic), StartError> {
     let name = node.node_name()?;
     let reports = Reports::default();
-    let initial_plan = Plan::initial(Arc::clone(vault));
+    let initial_plan = Plan::initial(Arc::clone(vault)).with_storage(cloud.storage.clone());
     let condition = context.health.condition(PLAN_CONDITION);
     let (informer, plans) =
         Informer::new(store.clone(), keys::PREFIX, &config.data_dir, initial_plan, condition)?;

@@ -16,11 +16,12 @@ mod notes;
 mod policy;
 mod protocol;
 mod rewrite;
+pub(crate) mod site;
 mod tls;
 
-use std::{fmt, net::IpAddr, ops::RangeInclusive};
+use std::{collections::BTreeSet, fmt, net::IpAddr, ops::RangeInclusive};
 
-use fiberlb_proto::v1::{LbAlgorithm, ListenerSpec, LoadBalancerSpec, PoolSpec};
+use fiberlb_proto::v1::{LbAlgorithm, ListenerSpec, LoadBalancerSpec, PoolSpec, PublicAddress};
 pub(crate) use photon_records::validation::{InvalidField, quoted};
 use photon_records::{
     Annotations,
@@ -41,7 +42,9 @@ use crate::{
     config::Ports,
     metadata::{
         handling::HandlingRecord,
-        records::{Algorithm, BalancerRecord, ListenerProtocol, ListenerRecord, PoolRecord, Stamp},
+        records::{
+            Algorithm, BalancerRecord, ListenerProtocol, ListenerRecord, PoolProtocol, PoolRecord, Stamp,
+        },
         tls::MemberTlsRecord,
     },
 };
@@ -77,6 +80,17 @@ impl Privileges<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Parses the address that a load balancer is to have. `None` stands for all addresses.
+    pub(crate) fn parse_vip(
+        &self,
+        text: &str,
+        current: Option<IpAddr>,
+    ) -> Result<Option<IpAddr>, InvalidField> {
+        let address = parse_optional("vip_address", text, parse_unicast)?;
+        self.check_vip(address.filter(|_| address != current))?;
+        Ok(address)
     }
 
     /// Parses a member or monitor address. Only operators may use loopback and link-local addresses.
@@ -138,6 +152,7 @@ pub(crate) fn balancer(
                 vip: None,
                 dns_name: String::new(),
                 is_dns_name_restricted: false,
+                replacing_dns_names: BTreeSet::new(),
                 site: None,
                 stamp: Stamp::default(),
                 notes: Annotations::default(),
@@ -249,6 +264,7 @@ pub(crate) fn pool(spec: &PoolSpec, current: Option<PoolRecord>) -> Result<PoolR
         hosts: Vec::new(),
         fail_closed: false,
         close_on_down: false,
+        bucket: None,
         stamp: Stamp::default(),
         notes: Annotations::default(),
     });
@@ -269,8 +285,21 @@ pub(crate) fn pool(spec: &PoolSpec, current: Option<PoolRecord>) -> Result<PoolR
         fail_closed: spec.fail_open.map_or(current.fail_closed, |is_open| !is_open),
         close_on_down: spec.close_on_down.unwrap_or(current.close_on_down),
         proxy: compatibility::proxy_version(spec, protocol, current.proxy)?,
+        bucket: bucket(spec, protocol, current.bucket)?,
         ..current
     })
+}
+
+fn bucket(
+    spec: &PoolSpec,
+    protocol: PoolProtocol,
+    current: Option<String>,
+) -> Result<Option<String>, InvalidField> {
+    match spec.bucket.as_str() {
+        "" => Ok(current.filter(|name| *name != spec.remove_bucket)),
+        name if protocol.has_requests() => updated_text("bucket", Some(name), String::new()).map(Some),
+        name => Err(InvalidField::new("bucket", quoted(name), "no value, except in HTTP and H2 pools")),
+    }
 }
 
 fn algorithm(requested: i32, current: Algorithm) -> Result<Algorithm, InvalidField> {
@@ -286,6 +315,24 @@ fn algorithm(requested: i32, current: Algorithm) -> Result<Algorithm, InvalidFie
             return Err(InvalidField::new("lb_algorithm", requested, accepted));
         }
     })
+}
+
+/// Validates what stands for an address behind NAT, and returns it in canonical form.
+pub(crate) fn public_address(entry: &PublicAddress) -> Result<PublicAddress, InvalidField> {
+    let address = address_or_empty(parse_optional("vip_address", &entry.address, parse_unicast)?);
+    let target = match entry.target.as_str() {
+        "" => String::new(),
+        text if text.parse::<IpAddr>().is_ok() => parse_unicast("target", text)?.to_string(),
+        text => {
+            let name = text.trim_end_matches('.').to_ascii_lowercase();
+            let has_domain = name.rsplit_once('.').is_some_and(|(_, last)| last.parse::<u32>().is_err());
+            if !has_domain || !is_host_name(&name) {
+                return Err(InvalidField::new("target", quoted(text), "an IP address or a host name"));
+            }
+            name
+        }
+    };
+    Ok(PublicAddress { address, target })
 }
 
 /// Parses a unicast IP address.

@@ -118,6 +118,8 @@ impl Tree {
             Some("the load balancer is disabled")
         } else if !pool.record.is_enabled {
             Some("the pool is disabled")
+        } else if pool.record.bucket.is_some() {
+            Some("the pool serves a bucket instead")
         } else if !member.is_enabled {
             Some("disabled")
         } else if member.weight == 0 {

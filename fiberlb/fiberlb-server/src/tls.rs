@@ -41,6 +41,7 @@ use self::{
     sni::CertificateSelector,
     tickets::Tickets,
 };
+use crate::metadata::acme::AcmeRecord;
 use crate::{
     certificates::{CertificateInfo, Vault, VaultError, read_chain},
     maps::set_entry,
@@ -181,7 +182,7 @@ impl Certificates {
     /// The validity period of a certificate that a listener or pool presents. `None` for a placeholder.
     pub(crate) fn validity_unix_s(&self, id: Uuid) -> Option<Range<i64>> {
         let certificate = self.usable.get(&id)?;
-        let is_placeholder = certificate.source.acme.as_ref().is_some_and(|acme| acme.is_placeholder);
+        let is_placeholder = certificate.source.acme.as_ref().is_some_and(AcmeRecord::is_self_signed);
         (!is_placeholder).then(|| certificate.validity_unix_s.clone())
     }
 
@@ -219,7 +220,7 @@ impl Certificates {
         let Some(record) = record else {
             return (previous, Some("the certificate is missing on this node".to_owned()));
         };
-        let is_placeholder = record.acme.as_ref().is_some_and(|acme| acme.is_placeholder);
+        let is_placeholder = record.acme.as_ref().is_some_and(AcmeRecord::is_self_signed);
         let notice = is_placeholder.then(|| PLACEHOLDER.to_owned());
         if previous.as_ref().is_some_and(|previous| previous.matches_record(record)) {
             return (previous, notice);

@@ -10,6 +10,7 @@ mod dnssec_keys;
 mod host_names;
 mod imports;
 mod lookups;
+mod lost_names;
 mod owned_names;
 mod owners;
 mod projects;
@@ -81,6 +82,7 @@ pub(crate) struct Api {
     imports: Arc<Semaphore>,
     member_imports: Arc<Semaphore>,
     import_locks: ProjectLocks,
+    name_counts: owned_names::NameCounts,
     projects: Projects,
     pub(crate) parents: Parents,
     pub(crate) delegations: Delegations,
@@ -120,6 +122,7 @@ impl Api {
             imports,
             member_imports: Arc::new(Semaphore::new(IMPORTS_MAX)),
             import_locks: ProjectLocks::default(),
+            name_counts: owned_names::NameCounts::default(),
             projects,
             parents,
             delegations: Delegations::default(),

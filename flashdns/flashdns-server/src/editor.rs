@@ -28,7 +28,10 @@ use photon_projects::Projects;
 use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard};
 
 pub(crate) use self::{
-    accounts::Effect, delegations::Permission, hosts::HOST_NAMES_MAX, owners::OwnedChange,
+    accounts::Effect,
+    delegations::Permission,
+    hosts::HOST_NAMES_MAX,
+    owners::{InheritedName, OwnedChange},
 };
 use crate::{
     metadata::{
@@ -260,19 +263,22 @@ impl Editor {
         Ok(record.as_ref().map(decode).transpose()?)
     }
 
-    /// Creates a zone.
+    /// Creates a zone, with the managed names that it takes over from its parent.
     ///
     /// # Errors
     /// [`EditError::ZoneExists`], [`EditError::Contended`] or [`EditError::Store`].
     pub async fn create(&self, spec: &NewZone, author: &Author) -> Result<Stored, EditError> {
         let _guard = self.lock_zone(&spec.name).await;
+        let inherited = self.inherited_names(&spec.name).await?;
+        let mut sets = vec![&spec.name_servers];
+        sets.extend(inherited.iter().flat_map(|entry| &entry.owner.sets));
         let zone = ZoneRecord {
             name: spec.name.text.clone(),
             id: Id::random(),
             root: Id::random(),
             serial: first_serial(author.at_unix_ms),
             soa: spec.soa.clone(),
-            record_sets: 2,
+            record_sets: sets.len() as u64 + 1,
             created_unix_ms: author.at_unix_ms,
             change_seq: 1,
         };
@@ -282,18 +288,24 @@ impl Editor {
             actor: author.actor.clone(),
             comment: author.comment.clone(),
             removed: Vec::new(),
-            added: vec![plan::soa_set(&zone), spec.name_servers.clone()],
+            added: [plan::soa_set(&zone)].into_iter().chain(sets.iter().copied().cloned()).collect(),
             unlisted: false,
         };
         let ns_key = keys::record_set(zone.root, &spec.name.wire, "NS");
-        let writes = vec![
+        let mut writes = vec![
             plan::put(spec.name.key(), &zone)?,
             plan::put(ns_key, &spec.name_servers)?,
             plan::log_entry(&zone, &entry)?,
         ];
+        for entry in &inherited {
+            writes.push(entry.put_owner(zone.id)?);
+            for set in &entry.owner.sets {
+                writes.push(plan::put(keys::record_set(zone.root, entry.name.as_wire(), &set.rtype), set)?);
+            }
+        }
         for attempt in 1..=ATTEMPTS_MAX {
             let commit = new_commit(vec![plan::compare(spec.name.key(), Version(0))], writes.clone());
-            match self.commit_zone(&zone, Effect::Created(&[&spec.name_servers]), commit).await {
+            match self.commit_zone(&zone, Effect::Created(&sets), commit).await {
                 Err(EditError::Store(StoreError::Conflict(_))) => {}
                 result => return result.map(|version| Stored { zone, version }),
             }

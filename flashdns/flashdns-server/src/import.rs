@@ -166,6 +166,8 @@ async fn read_previous(
         if file.keeps_apex {
             previous.servers = editor.name_servers(name, zone).await?;
         }
+    } else {
+        previous.retained = retained::inherit(editor, name, file).await?;
     }
     Ok(previous)
 }
@@ -320,6 +322,9 @@ async fn plan_cutover(
         plan::compare(keys::trash(generation.root), generation.trash_version),
     ];
     let mut writes = vec![plan::put(name.key(), &zone)?, Write::Delete { key: keys::trash(generation.root) }];
+    for entry in &state.retained.inherited {
+        writes.push(entry.put_owner(zone.id)?);
+    }
     if let Some(servers) = servers {
         writes.push(plan::put(keys::record_set(generation.root, &name.wire, &servers.rtype), servers)?);
     }

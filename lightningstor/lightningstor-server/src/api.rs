@@ -19,6 +19,7 @@ mod recovery;
 mod replication;
 mod sessions;
 mod signing_keys;
+mod site_objects;
 mod system;
 mod system_keys;
 mod visibility;

@@ -25,6 +25,7 @@ pub(crate) mod node;
 pub(crate) mod parse;
 mod policy;
 mod pool;
+mod public_address;
 mod rewrite;
 mod rows;
 mod show;
@@ -62,6 +63,9 @@ const CREATE_EXAMPLES: &str = "Examples:
 const SITE_EXAMPLES: &str = "Examples:
   photon lb site add shop.example,www.shop.example --member instance:web:8080
   photon lb site add wiki.example --member 10.0.0.5:8080 --certificate cert.pem --key key.pem
+  photon lb site add www.example --member bucket:www
+  photon lb site add old.example --redirect https://www.example
+  photon lb site update shop.example --member instance:web-2:8080 --compression
   photon lb site list
   photon lb site remove shop.example";
 
@@ -199,6 +203,9 @@ enum Command {
     /// Manage pools of virtual IPs that fail over between nodes.
     #[command(subcommand, after_help = ADDRESS_POOL_EXAMPLES)]
     AddressPool(address_pool::AddressPoolCommand),
+    /// Choose what managed DNS names resolve to when the cloud is behind NAT.
+    #[command(subcommand, after_help = public_address::EXAMPLES)]
+    PublicAddress(public_address::PublicAddressCommand),
     /// The released form of `photon node`.
     #[command(subcommand, alias = "machine", hide = true)]
     Node(node::NodeCommand),
@@ -229,6 +236,7 @@ pub(crate) async fn run(lb: Lb, context: Option<&str>, output: Output, timeout_s
         Command::Member(command) => member::run(command, &session).await,
         Command::Certificate(command) => certificate::run(command, &session).await,
         Command::AddressPool(command) => address_pool::run(command, &session).await,
+        Command::PublicAddress(command) => public_address::run(command, &session).await,
         Command::Node(command) => node::run(command, &session).await,
     }
 }

@@ -165,7 +165,9 @@ fn show(plan: &Plan<'_>, is_validated: bool, cloud: &Cloud, output: Output) -> R
     plan.ensure_no_other_owner()?;
     for resource in plan.file.resources.values() {
         let Some(current) = plan.state.resources.get(&resource.id) else { continue };
-        for key in resource.kind.fields.iter().map(|field| field.key).filter(|key| *key != "key") {
+        // An older site's settings are compared on its listeners.
+        let is_exempt = |key: &str| ["key", "replace-dns-records"].contains(&key) || key.starts_with("site-");
+        for key in resource.kind.fields.iter().map(|field| field.key).filter(|key| !is_exempt(key)) {
             if !resource.values[key].is_null() && current.resource.values[key].is_null() {
                 remark(&format!(
                     "warning: the current {key} of {} is unknown, so it is not compared",
@@ -207,7 +209,8 @@ async fn apply(file: &ProjectFile, args: &Apply, cloud: &Cloud, output: Output) 
     check::check(&mut plan, cloud).await?;
     let fingerprint = show(&plan, true, cloud, output)?;
     if plan.steps.is_empty() {
-        return Ok(());
+        // A certificate may still be missing.
+        return run::run(&plan, cloud).await;
     }
     let conflict = || {
         Status::aborted("the project or the file has changed since the plan was shown; nothing was changed")

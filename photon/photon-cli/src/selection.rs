@@ -69,6 +69,7 @@ const CLOUD_WIDE_WITH_OPTION: &[&str] = &[
     "image catalog update",
     "lb acme",
     "lb address-pool",
+    "lb public-address",
     "lb node",
     "net access block",
     "net access close",

@@ -308,6 +308,11 @@ compare("load balancers", async (user, twins) => {
   await user.follow("Members");
   await twins.act("Delete pool", {}, "Pool spare");
   await twins.act("Delete");
+  await twins.act("Create site", { "Host names": "b.test", ...member, Certificate: "second", "Member timeout (ms)": 90_000 });
+  await user.follow("b.test");
+  await twins.act("Edit site", { "Compress text": true, "Do not listen on port 80": true, "Trusted proxies": "10.0.0.0/8" });
+  await twins.act("Edit site", { "Host names": "b.test c.test", "Redirect to": "https://a.test", "Access log": true });
+  await twins.act("Delete");
   await user.follow("Certificates");
   await twins.act("Delete", {}, "first");
 });

@@ -1,5 +1,7 @@
 //! Reserves load balancers' host names in FlashDNS, so that one project's zone cannot take another's name.
 
+use std::sync::Arc;
+
 use flashdns_proto::v1::{CheckAcmeDomainRequest, ProjectHostNames, SetHostNamesRequest};
 use photon_runtime::{Context, advice::from_service, next_tick};
 use tokio::time::Instant;
@@ -41,6 +43,18 @@ impl Publisher {
         context: &Context,
         desired: impl Fn() -> F + Send + 'static,
     ) {
+        self.spawn_shared_hosts(context, move || {
+            let hosts = desired();
+            async move { hosts.await.map(Arc::new) }
+        });
+    }
+
+    /// Like [`Self::spawn_hosts`]. While `desired` returns the same allocation, a poll costs nothing per name.
+    pub fn spawn_shared_hosts<F: Future<Output = Option<Arc<Hosts>>> + Send>(
+        &self,
+        context: &Context,
+        desired: impl Fn() -> F + Send + 'static,
+    ) {
         let Some(mut client) = self.hosts.clone() else { return };
         let reconcile = async move {
             let mut reported = None;
@@ -49,6 +63,7 @@ impl Publisher {
                 next_tick(POLL_INTERVAL).await;
                 let Some(hosts) = desired().await else { continue };
                 if reported.as_ref() == Some(&hosts) && reported_at.elapsed() < RESYNC_INTERVAL {
+                    reported = Some(hosts);
                     continue;
                 }
                 match client.set_host_names(to_request(&hosts)).await {

@@ -1,11 +1,15 @@
 //! The store of one declared call, which checks its precondition and adds its mark to commits.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use metadata_store::{Commit, MetadataStore, Page, Record, Scan, StoreError, Token, Version, Watch, Write};
 use parking_lot::Mutex;
 use photon_runtime::advice::invalid_field;
+use serde::Deserialize;
 use tonic::Status;
 
 use super::{
@@ -19,6 +23,8 @@ pub(super) struct DeclaringStore {
     method: &'static str,
     /// The kind that the method creates or updates.
     kind: Option<&'static ResourceKind>,
+    /// The other kinds that list the method. It creates their resources together with its own.
+    companions: Vec<&'static ResourceKind>,
     pub(super) mark: Option<Mark>,
     expected: Option<Expected>,
     progress: Mutex<Progress>,
@@ -30,6 +36,17 @@ struct Progress {
     is_precondition_used: bool,
     is_precondition_violated: bool,
     written_version: Option<Version>,
+}
+
+/// A stored record, of which only the name is read.
+#[derive(Deserialize)]
+struct NamedEnvelope {
+    record: NamedRecord,
+}
+
+#[derive(Deserialize)]
+struct NamedRecord {
+    name: String,
 }
 
 struct Expected {
@@ -62,12 +79,14 @@ impl DeclaringStore {
     ) -> Result<Self, Status> {
         let expected =
             declaration.expected.take().map(|resource| Expected::new(schema, resource)).transpose()?;
-        let kind = schema.kinds.iter().find(|kind| kind.methods.contains(&method));
+        let mut kinds = schema.kinds.iter().filter(|kind| kind.methods.contains(&method));
+        let kind = kinds.next();
+        let companions = kinds.collect();
         let mark = match kind {
             Some(kind) => Mark::validate(declaration, kind.mark_bytes_max)?,
             None => None,
         };
-        Ok(Self { base, method, kind, mark, expected, progress: Mutex::default() })
+        Ok(Self { base, method, kind, companions, mark, expected, progress: Mutex::default() })
     }
 
     pub(super) fn written_version(&self) -> Option<Version> {
@@ -110,6 +129,9 @@ impl DeclaringStore {
         for write in &mut commit.writes {
             let Write::Put { key, value } = write else { continue };
             if !key.starts_with(kind.prefix) {
+                if versions.get(key.as_str()) == Some(&Version::ABSENT) {
+                    self.mark_companion(key, value)?;
+                }
                 continue;
             }
             stores_kind = true;
@@ -123,6 +145,17 @@ impl DeclaringStore {
             *value = self.marked(kind, mark, key, value, previous.as_ref())?;
         }
         Ok(stores_kind)
+    }
+
+    /// Gives a new record of a companion kind to the file, under the record's own name.
+    fn mark_companion(&self, key: &str, value: &mut Bytes) -> Result<(), StoreError> {
+        let kind = self.companions.iter().find(|kind| key.starts_with(kind.prefix));
+        let Some((kind, mark)) = kind.zip(self.mark.as_ref()) else { return Ok(()) };
+        let envelope: NamedEnvelope =
+            serde_json::from_slice(value).map_err(|error| StoreError::corrupt(key, error))?;
+        let mark = Mark { file: mark.file.clone(), name: envelope.record.name, notes: BTreeMap::new() };
+        *value = self.marked(kind, &mark, key, value, None)?;
+        Ok(())
     }
 
     fn replaces_notes(&self, mark: &Mark) -> bool {

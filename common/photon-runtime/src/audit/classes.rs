@@ -34,7 +34,7 @@ const PUBLIC: &str = "\
     tls_server_name to type types user user_header user_id version versions vip_address vip_subnet volume \
     volume_id volume_type volumes webhook zone AddSecondaryRequest.key DataReservation.key \
     PolicyRule.key RecordSetChange.data SavedVersion.key BucketRequest.method BucketRequest.subresource \
-    NamespaceChange.file";
+    ChangeOwnedNamesRequest.removed_names PoolSpec.remove_bucket NamespaceChange.file";
 
 /// Besides credentials: command input, URLs, header values, file contents, error messages and login names.
 const SECRET: &str = "\

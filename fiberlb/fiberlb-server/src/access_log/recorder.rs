@@ -65,8 +65,9 @@ impl Recorder {
         });
     }
 
+    /// A bucket has no port, and is not logged.
     pub(crate) fn set_member(&self, address: SocketAddr) {
-        self.update(|entry| entry.member = Some(address));
+        self.update(|entry| entry.member = Some(address).filter(|address| address.port() > 0));
     }
 
     pub(crate) fn set_status(&self, status: u16) {

@@ -4,7 +4,7 @@
 //! the challenge responses before the CA validates. Another process can therefore resume the order, and no
 //! certificate is issued whose key is lost.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, mem, time::Duration};
 
 use instant_acme::{
     Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Identifier, NewOrder, Order, OrderStatus,
@@ -60,8 +60,18 @@ impl OrderTask<'_> {
         Box::pin(self.editor.authorize_order(self.project, acme)).await?;
         let mut acme = acme.clone();
         let mut reasons = Vec::new();
+        let mut has_asked_ca = false;
         for &challenge in challenges {
-            if !reasons.is_empty() {
+            if challenge == Challenge::Dns
+                && let Err(status) = Box::pin(self.editor.authorize_dns01(self.project, &acme)).await
+            {
+                if challenges.len() == 1 {
+                    return Err(EditError::from(status).into());
+                }
+                reasons.push(format!("{}: {}", challenge.name(), status.message()));
+                continue;
+            }
+            if mem::replace(&mut has_asked_ca, true) {
                 sleep(FALLBACK_DELAY).await;
             }
             match Box::pin(self.attempt(&acme, challenge)).await {
@@ -79,9 +89,6 @@ impl OrderTask<'_> {
     }
 
     async fn attempt(&self, acme: &AcmeRecord, challenge: Challenge) -> Result<Version, OrderError> {
-        if challenge == Challenge::Dns {
-            Box::pin(self.editor.authorize_dns01(self.project, acme)).await.map_err(EditError::from)?;
-        }
         let account = self.ca.account(self.editor, self.project).await?;
         let (mut order, record, key) = self.resume_or_create(&account, acme).await?;
         let responses = challenge_responses(&mut order, challenge).await?;
@@ -119,7 +126,7 @@ impl OrderTask<'_> {
             }
         }
         if order.state().status == OrderStatus::Ready {
-            order.finalize_csr(&key.signing_request(&acme.hosts)?).await?;
+            order.finalize_csr(&key.signing_request(&acme.ordered_hosts())?).await?;
         }
         let issued_pem = order.poll_certificate(&POLL_POLICY).await?;
         self.store_certificate(&issued_pem, key, record.sealed_key).await
@@ -150,7 +157,7 @@ impl OrderTask<'_> {
         }
         let key = Key::generate()?;
         let sealed_key = self.editor.vault().seal(self.certificate, &key)?;
-        let hosts: Vec<_> = acme.hosts.iter().cloned().map(Identifier::Dns).collect();
+        let hosts: Vec<_> = acme.ordered_hosts().into_iter().map(Identifier::Dns).collect();
         let order = account.new_order(&NewOrder::new(&hosts)).await?;
         let directory = self.ca.directory.clone();
         let url = order.url().to_owned();

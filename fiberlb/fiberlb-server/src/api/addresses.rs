@@ -4,8 +4,8 @@ use std::{net::IpAddr, ops::RangeInclusive};
 
 use fiberlb_proto::v1::{
     self, CreateAddressPoolRequest, DeleteAddressPoolRequest, DeleteAddressPoolResponse,
-    ListAddressPoolsRequest, ListAddressPoolsResponse, UpdateAddressPoolRequest,
-    address_pools_server::AddressPools,
+    ListAddressPoolsRequest, ListAddressPoolsResponse, ListPublicAddressesRequest,
+    ListPublicAddressesResponse, PublicAddress, UpdateAddressPoolRequest, address_pools_server::AddressPools,
 };
 use metadata_store::Version;
 use photon_records::unix_ms;
@@ -19,7 +19,7 @@ use crate::{
         addresses::{AddressPool, Announcement},
         records::Stamp,
     },
-    spec::{InvalidField, quoted},
+    spec::{self, InvalidField, quoted},
 };
 
 const NAME_BYTES: RangeInclusive<usize> = 1..=63;
@@ -123,6 +123,27 @@ impl AddressPools for Api {
         }
         let version = self.editor.add_address_pool(&name, &pool).await?;
         Ok(Response::new(pool_to_proto(name, pool, version)))
+    }
+
+    async fn set_public_address(
+        &self,
+        request: Request<PublicAddress>,
+    ) -> Result<Response<PublicAddress>, Status> {
+        Caller::admit_operator(&request, Action::Admin)?;
+        let entry = spec::public_address(request.get_ref()).map_err(EditError::from)?;
+        self.editor.release_gate.require("a public address").await?;
+        self.editor.set_public_address(&entry.address, &entry.target).await?;
+        Ok(Response::new(entry))
+    }
+
+    async fn list_public_addresses(
+        &self,
+        request: Request<ListPublicAddressesRequest>,
+    ) -> Result<Response<ListPublicAddressesResponse>, Status> {
+        Caller::admit(&request, Action::Read)?;
+        let (_, pools) = self.editor.address_pools().await.map_err(EditError::from)?;
+        let entries = pools.public.into_iter().map(|(address, target)| PublicAddress { address, target });
+        Ok(Response::new(ListPublicAddressesResponse { public_addresses: entries.collect() }))
     }
 
     async fn list_address_pools(

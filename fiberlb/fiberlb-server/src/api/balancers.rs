@@ -1,10 +1,11 @@
 //! gRPC handlers for load balancers.
 
 use fiberlb_proto::v1::{
-    CreateLoadBalancerRequest, DeleteLoadBalancerRequest, DeleteLoadBalancerResponse, GetLoadBalancerRequest,
-    GetLoadBalancerStatsRequest, GetLoadBalancerStatsResponse, GetLoadBalancerStatusRequest,
-    GetLoadBalancerStatusResponse, ListLoadBalancersRequest, ListLoadBalancersResponse, ListenerStatus,
-    LoadBalancer, MachineProgress, Member, MemberStatus, PoolProtocol, PoolStatus, UpdateLoadBalancerRequest,
+    CreateLoadBalancerRequest, CreateSiteRequest, DeleteLoadBalancerRequest, DeleteLoadBalancerResponse,
+    GetLoadBalancerRequest, GetLoadBalancerStatsRequest, GetLoadBalancerStatsResponse,
+    GetLoadBalancerStatusRequest, GetLoadBalancerStatusResponse, ListLoadBalancersRequest,
+    ListLoadBalancersResponse, ListenerStatus, LoadBalancer, MachineProgress, Member, MemberStatus,
+    PoolProtocol, PoolStatus, UpdateLoadBalancerRequest, UpdateSiteRequest,
     load_balancers_server::LoadBalancers,
 };
 use futures::future::join_all;
@@ -15,10 +16,13 @@ use prismnet_proto::v1::MemberQuery;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, Caller, Listed, ResourceRef, certificates::ZeroizingSpec, require_spec, wire};
+use super::{
+    Api, Caller, Listed, ResourceRef, certificates::ZeroizingSpec, dns_names::requested_names, require_spec,
+    wire,
+};
 use crate::{
     assessment::describe_problems,
-    editor::{CreateBalancer, DeleteBalancer, EditError, Stored, UpdateBalancer},
+    editor::{CreateBalancer, CreatedBalancer, DeleteBalancer, EditError, Stored, UpdateBalancer},
     metadata::{
         keys::{self, Kind},
         records::{BalancerRecord, ListenerRecord, NodeRecord, PoolRecord},
@@ -29,9 +33,26 @@ use crate::{
 const EXPLAIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
 impl Api {
-    fn balancer_to_proto(&self, stored: Stored<BalancerRecord>) -> LoadBalancer {
+    pub(super) fn balancer_to_proto(&self, stored: Stored<BalancerRecord>) -> LoadBalancer {
         let project_name = self.projects.name(&stored.project);
         wire::balancer(stored, project_name)
+    }
+
+    /// Waits until a new load balancer is bound and its DNS names are served, unless `no_wait` is set.
+    pub(super) async fn finish_creation(
+        &self,
+        caller: &Caller,
+        resource: ResourceRef,
+        created: CreatedBalancer,
+        version: Version,
+        no_wait: bool,
+    ) -> Result<LoadBalancer, Status> {
+        if !no_wait {
+            self.verify_or_roll_back_balancer(caller, &resource, &created, version).await?;
+            self.wait_for_dns_names(&created.record).await;
+        }
+        let ResourceRef { project, id } = resource;
+        Ok(self.balancer_to_proto(Stored { project, id, version, record: created.record }))
     }
 
     /// Appends to each member's findings the reason, if any, why its network blocks traffic to it.
@@ -119,21 +140,31 @@ impl LoadBalancers for Api {
         let CreateLoadBalancerRequest { project, spec, no_wait } = request.into_inner();
         let project = self.projects.resolve(&caller, &project).await?;
         let spec = require_spec(spec)?;
+        let warnings = self.dns_side_effects(&caller, &project, &spec).await;
         let change = CreateBalancer { spec: &spec };
         let result = self.editor.edit(&project, &caller.author(), &change).await;
         // Zeroize the private keys.
         spec.certificates.into_iter().map(ZeroizingSpec).for_each(drop);
         let ((id, created), version) = result?;
-        if !no_wait {
-            self.verify_or_roll_back_balancer(
-                &caller,
-                &ResourceRef { project: project.clone(), id },
-                &created,
-                version,
-            )
-            .await?;
-        }
-        Ok(Response::new(self.balancer_to_proto(Stored { project, id, version, record: created.record })))
+        let resource = ResourceRef { project, id };
+        let balancer = self.finish_creation(&caller, resource, created, version, no_wait).await?;
+        Ok(Response::new(LoadBalancer { warnings, ..balancer }))
+    }
+
+    async fn create_site(
+        &self,
+        request: Request<CreateSiteRequest>,
+    ) -> Result<Response<LoadBalancer>, Status> {
+        let caller = Caller::admit(&request, Action::Write)?;
+        Box::pin(self.add_site(&caller, request.into_inner())).await.map(Response::new)
+    }
+
+    async fn update_site(
+        &self,
+        request: Request<UpdateSiteRequest>,
+    ) -> Result<Response<LoadBalancer>, Status> {
+        let caller = Caller::admit(&request, Action::Write)?;
+        Box::pin(self.change_site(&caller, request.into_inner())).await.map(Response::new)
     }
 
     async fn get_load_balancer(
@@ -171,11 +202,17 @@ impl LoadBalancers for Api {
         let ResourceRef { project, id } =
             self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
         let spec = require_spec(spec)?;
+        let warnings = self.dns_side_effects(&caller, &project, &spec).await;
+        let sets_names = requested_names(&spec).next().is_some();
         let change = UpdateBalancer { id, spec: &spec, expected: Version(expected_version) };
         let result = self.editor.edit(&project, &caller.author(), &change).await;
         spec.certificates.into_iter().map(ZeroizingSpec).for_each(drop);
         let (record, version) = result?;
-        Ok(Response::new(self.balancer_to_proto(Stored { project, id, version, record })))
+        if sets_names {
+            self.wait_for_dns_names(&record).await;
+        }
+        let balancer = self.balancer_to_proto(Stored { project, id, version, record });
+        Ok(Response::new(LoadBalancer { warnings, ..balancer }))
     }
 
     async fn delete_load_balancer(

@@ -20,11 +20,15 @@ use crate::{
     },
 };
 
-const BALANCER: ResourceKind =
-    ResourceKind::new("load_balancer", keys::BALANCERS, &["CreateLoadBalancer", "UpdateLoadBalancer"]);
+const BALANCER: ResourceKind = ResourceKind::new(
+    "load_balancer",
+    keys::BALANCERS,
+    &["CreateLoadBalancer", "UpdateLoadBalancer", "CreateSite", "UpdateSite"],
+);
 const LISTENER: ResourceKind =
-    ResourceKind::new("listener", keys::LISTENERS, &["CreateListener", "UpdateListener"]);
-const POOL: ResourceKind = ResourceKind::new("pool", keys::POOLS, &["CreatePool", "UpdatePool"]);
+    ResourceKind::new("listener", keys::LISTENERS, &["CreateListener", "UpdateListener", "CreateSite"]);
+const POOL: ResourceKind =
+    ResourceKind::new("pool", keys::POOLS, &["CreatePool", "UpdatePool", "CreateSite"]);
 const CERTIFICATE: ResourceKind =
     ResourceKind::new("certificate", keys::CERTIFICATES, &["CreateCertificate", "UpdateCertificate"]);
 const ACCESS_RULE: ResourceKind =
@@ -41,6 +45,8 @@ const METHODS: &[(&str, &[&str])] = &[
             "ListLoadBalancers",
             "UpdateLoadBalancer",
             "DeleteLoadBalancer",
+            "CreateSite",
+            "UpdateSite",
         ],
     ),
     ("Listeners", &["CreateListener", "GetListener", "ListListeners", "UpdateListener", "DeleteListener"]),

@@ -34,7 +34,9 @@ impl From<EditError> for Status {
                 AddressError::Taken(_) | AddressError::Exists(_) | AddressError::Overlaps(_) => {
                     Code::AlreadyExists
                 }
-                AddressError::Exhausted(_) | AddressError::NoFreeAlias => Code::ResourceExhausted,
+                AddressError::Exhausted(_) | AddressError::NoFreeAlias | AddressError::TooManyPublic => {
+                    Code::ResourceExhausted
+                }
                 AddressError::InUse { .. } => Code::FailedPrecondition,
             },
             EditError::Service(code, _) => *code,

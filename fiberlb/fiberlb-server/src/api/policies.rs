@@ -14,11 +14,13 @@ use super::{
     wire::{self, notes, saturating_i64},
 };
 use crate::{
-    editor::{CreatePolicy, DeletePolicy, Stored, UpdatePolicy, find_policy},
+    editor::{
+        CreatePolicy, DeletePolicy, DeleteSitePolicy, PutSitePolicy, Stored, UpdatePolicy, find_policy,
+    },
     metadata::{
         handling::{ActionRecord, Comparison, PartRecord, PolicyRecord, RuleRecord},
         keys::Kind,
-        records::ListenerRecord,
+        records::{BalancerRecord, ListenerRecord},
     },
 };
 
@@ -114,17 +116,29 @@ fn rule_to_proto(record: RuleRecord, policy_created_unix_ms: u64) -> PolicyRule 
 }
 
 impl Api {
-    /// Resolves a listener, and returns its version and policies.
+    /// Resolves a listener, and returns its policies with their records.
     async fn listener_policies(
         &self,
         caller: &Caller,
         project: &str,
         name_or_id: &str,
-    ) -> Result<(ResourceRef, Version, Vec<PolicyRecord>), Status> {
+    ) -> Result<(Vec<PolicyRecord>, Vec<Policy>), Status> {
         let resource = self.find(caller, project, Kind::Listener, name_or_id).await?;
-        let stored: Stored<ListenerRecord> =
+        let listener: Stored<ListenerRecord> =
             self.editor.object(Kind::Listener, &resource.project, resource.id).await?;
-        Ok((resource, stored.version, stored.record.handling.policies))
+        let records = listener.record.handling.policies;
+        let mut site_policies = Vec::new();
+        if !records.is_empty() {
+            let balancer: Stored<BalancerRecord> =
+                self.editor.object(Kind::Balancer, &resource.project, listener.record.balancer).await?;
+            site_policies = balancer.record.site.unwrap_or_default().policies;
+        }
+        let to_proto = |(index, record): (usize, &PolicyRecord)| Policy {
+            whole_site: site_policies.iter().any(|policy| policy.name == record.name),
+            ..policy_to_proto(&resource, listener.version, index, record.clone())
+        };
+        let policies = records.iter().enumerate().map(to_proto).collect();
+        Ok((records, policies))
     }
 }
 
@@ -132,20 +146,24 @@ impl Api {
 impl Policies for Api {
     async fn create_policy(&self, request: Request<CreatePolicyRequest>) -> Result<Response<Policy>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let CreatePolicyRequest { project, listener, spec } = request.into_inner();
+        let CreatePolicyRequest { project, listener, spec, whole_site } = request.into_inner();
         let resource = self.find(&caller, &project, Kind::Listener, &listener).await?;
-        let change = CreatePolicy { listener: resource.id, spec: &require_spec(spec)? };
-        let ((index, record), version) =
-            self.editor.edit(&resource.project, &caller.author(), &change).await?;
-        Ok(Response::new(policy_to_proto(&resource, version, index, record)))
+        let spec = &require_spec(spec)?;
+        let listener = resource.id;
+        let ((index, record), version) = if whole_site {
+            let change = PutSitePolicy { listener, policy: None, spec, expected: Version::ABSENT };
+            self.editor.edit(&resource.project, &caller.author(), &change).await?
+        } else {
+            self.editor.edit(&resource.project, &caller.author(), &CreatePolicy { listener, spec }).await?
+        };
+        Ok(Response::new(Policy { whole_site, ..policy_to_proto(&resource, version, index, record) }))
     }
 
     async fn get_policy(&self, request: Request<GetPolicyRequest>) -> Result<Response<Policy>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetPolicyRequest { project, listener, policy } = request.into_inner();
-        let (resource, version, mut policies) = self.listener_policies(&caller, &project, &listener).await?;
-        let index = find_policy(&policies, &policy)?;
-        Ok(Response::new(policy_to_proto(&resource, version, index, policies.swap_remove(index))))
+        let (records, mut policies) = self.listener_policies(&caller, &project, &listener).await?;
+        Ok(Response::new(policies.swap_remove(find_policy(&records, &policy)?)))
     }
 
     async fn list_policies(
@@ -154,23 +172,26 @@ impl Policies for Api {
     ) -> Result<Response<ListPoliciesResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListPoliciesRequest { project, listener } = request.into_inner();
-        let (resource, version, policies) = self.listener_policies(&caller, &project, &listener).await?;
-        let policies = policies.into_iter().enumerate();
-        let policies =
-            policies.map(|(index, record)| policy_to_proto(&resource, version, index, record)).collect();
+        let (_, policies) = self.listener_policies(&caller, &project, &listener).await?;
         Ok(Response::new(ListPoliciesResponse { policies }))
     }
 
     async fn update_policy(&self, request: Request<UpdatePolicyRequest>) -> Result<Response<Policy>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let UpdatePolicyRequest { project, listener, policy, spec, expected_version } = request.into_inner();
+        let UpdatePolicyRequest { project, listener, policy, spec, expected_version, whole_site } =
+            request.into_inner();
         let resource = self.find(&caller, &project, Kind::Listener, &listener).await?;
-        let spec = require_spec(spec)?;
+        let spec = &require_spec(spec)?;
+        let listener = resource.id;
         let expected = Version(expected_version);
-        let change = UpdatePolicy { listener: resource.id, policy: &policy, spec: &spec, expected };
-        let ((index, record), version) =
-            self.editor.edit(&resource.project, &caller.author(), &change).await?;
-        Ok(Response::new(policy_to_proto(&resource, version, index, record)))
+        let ((index, record), version) = if whole_site {
+            let change = PutSitePolicy { listener, policy: Some(&policy), spec, expected };
+            self.editor.edit(&resource.project, &caller.author(), &change).await?
+        } else {
+            let change = UpdatePolicy { listener, policy: &policy, spec, expected };
+            self.editor.edit(&resource.project, &caller.author(), &change).await?
+        };
+        Ok(Response::new(Policy { whole_site, ..policy_to_proto(&resource, version, index, record) }))
     }
 
     async fn delete_policy(
@@ -178,10 +199,17 @@ impl Policies for Api {
         request: Request<DeletePolicyRequest>,
     ) -> Result<Response<DeletePolicyResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let DeletePolicyRequest { project, listener, policy, expected_version } = request.into_inner();
+        let DeletePolicyRequest { project, listener, policy, expected_version, whole_site } =
+            request.into_inner();
         let ResourceRef { project, id } = self.find(&caller, &project, Kind::Listener, &listener).await?;
-        let change = DeletePolicy { listener: id, policy: &policy, expected: Version(expected_version) };
-        let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
+        let expected = Version(expected_version);
+        let ((), version) = if whole_site {
+            let change = DeleteSitePolicy { listener: id, policy: &policy, expected };
+            self.editor.edit(&project, &caller.author(), &change).await?
+        } else {
+            let change = DeletePolicy { listener: id, policy: &policy, expected };
+            self.editor.edit(&project, &caller.author(), &change).await?
+        };
         Ok(Response::new(DeletePolicyResponse { version: version.0 }))
     }
 }

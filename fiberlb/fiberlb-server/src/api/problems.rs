@@ -40,12 +40,19 @@ impl Api {
         Ok(uncovered.into_iter().map(describe).collect())
     }
 
-    /// Adds a description of each port, group or zone that another service no longer has.
+    /// Adds a description of each port, group, bucket or zone that another service no longer has.
     pub(super) async fn find_broken_references(&self, tree: &Tree, problems: &mut Vec<String>) {
         let Stored { project, id, record, .. } = &tree.balancer;
-        let groups: Vec<_> = tree.pools.iter().flat_map(|branch| &branch.pool.record.groups).collect();
-        let result =
-            find_broken_references(&self.editor.cloud, project, *id, record, &groups, problems).await;
+        let pools: Vec<_> = tree.pools.iter().map(|branch| &branch.pool.record).collect();
+        let known_count = problems.len();
+        let result = find_broken_references(&self.editor.cloud, project, *id, record, &pools, problems).await;
+        if problems.len() == known_count {
+            problems.extend(self.unserved_dns_names(record).await);
+        }
+        for address in record.previous_addresses() {
+            let place = address.map_or_else(|| "all addresses".to_owned(), |address| address.to_string());
+            problems.push(format!("the site is also served at {place}, until DNS caches have expired"));
+        }
         if let Err(status) = result {
             tracing::debug!(error = status.message(), "could not check the references of a load balancer");
         }

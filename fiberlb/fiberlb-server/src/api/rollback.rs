@@ -4,7 +4,7 @@
 //! listener from its record. The record is therefore written first, and the response waits until one node
 //! serves the listener or all have failed.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use metadata_store::Version;
 use photon_records::declarations::dry_run;
@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::{Api, Caller, ResourceRef};
 use crate::{
-    editor::{CreatedBalancer, DeleteBalancer, DeleteCertificate, DeleteListener, EditError},
+    editor::{CreatedBalancer, DeleteBalancer, DeleteCertificate, DeleteListener, EditError, RevertAddress},
     metadata::records::NodeRecord,
     status::NodeRecords,
 };
@@ -59,6 +59,23 @@ impl Api {
         let Some(reason) = self.bind_failure(&[*id], version).await else { return Ok(()) };
         let change = DeleteListener { id: *id, expected: Version::ABSENT };
         let rollback = self.editor.edit(project, &caller.author(), &change).await;
+        Err(rollback_error(reason, rollback.map(drop).map_err(Status::from)))
+    }
+
+    /// Returns a site that has moved at `version` to its previous address, if no node can bind the new one.
+    pub(super) async fn verify_or_revert_address(
+        &self,
+        caller: &Caller,
+        ResourceRef { project, id }: &ResourceRef,
+        address: Option<IpAddr>,
+        version: Version,
+    ) -> Result<(), Status> {
+        let listeners: Vec<Uuid> =
+            self.tree(project, *id).await?.listeners.iter().map(|listener| listener.id).collect();
+        let Some(reason) = self.bind_failure(&listeners, version).await else { return Ok(()) };
+        let rollback =
+            self.editor.edit(project, &caller.author(), &RevertAddress { id: *id, failed: address }).await;
+        let reason = format!("{reason}; the site keeps its address, and any other settings have changed");
         Err(rollback_error(reason, rollback.map(drop).map_err(Status::from)))
     }
 

@@ -118,13 +118,22 @@ async fn rpcs_reject_unknown_tokens_and_writes_by_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 58, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 62, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         node.assert_requires_token(&path).await;
         let expected = match rpc.method.as_str() {
-            "ListLoadBalancers" | "ListListeners" | "ListPools" | "ListCertificates" | "ListAddressPools"
-            | "GetProject" | "GetBudgets" | "ListHostNames" | "AwaitVersion" | "GetAcmeCa" => Code::Ok,
+            "ListLoadBalancers"
+            | "ListListeners"
+            | "ListPools"
+            | "ListCertificates"
+            | "ListAddressPools"
+            | "GetProject"
+            | "GetBudgets"
+            | "ListHostNames"
+            | "AwaitVersion"
+            | "GetAcmeCa"
+            | "ListPublicAddresses" => Code::Ok,
             // These need a resource name, which the request omits.
             "GetLoadBalancer"
             | "GetLoadBalancerStatus"
@@ -158,9 +167,9 @@ async fn resources_of_other_projects_are_hidden() {
         let expected = match rpc.method.as_str() {
             "ListMachines" | "RemoveMachine" | "LimitProject" | "CloseProject" | "CreateAddressPool"
             | "UpdateAddressPool" | "DeleteAddressPool" | "GetNodeTraffic" | "ReadHistory" | "SetBudgets"
-            | "EnableAcme" | "DisableAcme" => Code::PermissionDenied,
+            | "EnableAcme" | "DisableAcme" | "SetPublicAddress" => Code::PermissionDenied,
             // These are not scoped to a project.
-            "AwaitVersion" | "ListAddressPools" | "GetAcmeCa" => continue,
+            "AwaitVersion" | "ListAddressPools" | "GetAcmeCa" | "ListPublicAddresses" => continue,
             _ => Code::NotFound,
         };
         assert_eq!(node.status_code(&path, Some(other), "default").await, expected, "{path}");

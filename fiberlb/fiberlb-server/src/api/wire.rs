@@ -2,7 +2,7 @@
 
 mod tls;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use fiberlb_proto::v1;
 use metadata_store::Version;
@@ -26,7 +26,13 @@ use crate::{
 };
 
 fn site(record: SiteRecord) -> v1::Site {
+    let address_text =
+        |address: &Option<IpAddr>| address.map(|address| address.to_string()).unwrap_or_default();
     v1::Site {
+        settings: record.settings.as_ref().map(v1::SiteSettings::from),
+        redirect_prefix: record.redirect_prefix().unwrap_or_default().to_owned(),
+        previous_addresses: record.previous_addresses.iter().map(address_text).collect(),
+        policies: record.policies.into_iter().map(|policy| policy.name).collect(),
         host_names: record.host_names,
         certificate_id: record.certificate.map(|id| id.to_string()).unwrap_or_default(),
         dns_names: record.dns_names.into_iter().map(|entry| entry.name).collect(),
@@ -48,6 +54,7 @@ pub(super) fn balancer(stored: Stored<BalancerRecord>, project_name: String) -> 
         vip_subnet_id: record.vip.map(|vip| vip.subnet.to_string()).unwrap_or_default(),
         dns_name: record.dns_name,
         site: record.site.map(site),
+        warnings: Vec::new(),
         version: version.0,
         created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
         updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
@@ -89,6 +96,8 @@ pub(super) fn listener(stored: Stored<ListenerRecord>) -> v1::Listener {
         allowed_cidrs: handling.allowed_cidrs.iter().map(ToString::to_string).collect(),
         timeout_tunnel_ms,
         request_body_limit: handling.body_bytes_max,
+        compression: handling.compresses,
+        timeout_client_pause_ms: handling.client_pause_timeout_ms.unwrap_or_default(),
         access_log: handling.access_log,
         abort_on_close: handling.abort_on_close,
         host_names: handling.host_names.clone(),
@@ -168,6 +177,7 @@ pub(super) fn pool(stored: Stored<PoolRecord>) -> v1::Pool {
             .collect(),
         fail_open: !record.fail_closed,
         close_on_down: record.close_on_down,
+        bucket: record.bucket.unwrap_or_default(),
         groups: record
             .groups
             .into_iter()

@@ -1,4 +1,5 @@
-//! The problem `site-down`: a listener that no node serves, or a pool without a healthy member. Pure.
+//! The problems `site-down` and `site-port`: a listener that no node serves, a pool without a healthy member, and a
+//! port that only some nodes can bind. Pure.
 
 use std::collections::BTreeSet;
 
@@ -41,6 +42,25 @@ pub(super) fn problem(site: &Site<'_>, nodes: &NodeRecords, now_unix_ms: u64) ->
     Some(problem)
 }
 
+/// Names the nodes that should get a listener's traffic and cannot bind its port, while others can.
+pub(super) fn port_problem(site: &Site<'_>, nodes: &NodeRecords) -> Option<ResourceProblem> {
+    let hosts: Vec<_> = nodes.iter().filter(|(_, node)| site.is_hosted_by(node)).collect();
+    let mut messages = Vec::new();
+    for &(id, listener) in &site.listeners {
+        let failure = |(name, node): &(&String, &NodeRecord)| {
+            let remark = node.listeners.iter().find(|remark| remark.is_barred && remark.ids.contains(&id))?;
+            Some(format!("node {name} does not serve port {}: {}", listener.port, remark.message))
+        };
+        let failures: Vec<String> = hosts.iter().filter_map(failure).collect();
+        if failures.len() < hosts.len() {
+            messages.extend(failures);
+        }
+    }
+    // An address on loopback or in a subnet is not expected to work everywhere.
+    let is_affected = !messages.is_empty() && (site.record.address.is_none() || site.address().is_some());
+    is_affected.then(|| site.problem("site-port", messages.join("; "), "free the port on that node"))
+}
+
 fn outages(site: &Site<'_>, nodes: &NodeRecords, now_unix_ms: u64) -> Vec<Outage> {
     let hosts: Vec<&NodeRecord> = nodes.values().filter(|node| site.is_hosted_by(node)).collect();
     let Some(first_host) = hosts.first() else { return Vec::from_iter(vacant_address(site)) };
@@ -57,7 +77,7 @@ fn outages(site: &Site<'_>, nodes: &NodeRecords, now_unix_ms: u64) -> Vec<Outage
             });
             continue;
         }
-        for pool in site.pools_of(listener) {
+        for pool in site.pools_of(listener).into_iter().filter(|pool| pool.record.bucket.is_none()) {
             if pool.source.members.is_empty() {
                 outages.extend(empty_pool(&pool, listener, now_unix_ms));
             } else {

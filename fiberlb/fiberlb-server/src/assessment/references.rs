@@ -1,4 +1,4 @@
-//! The problem `broken-reference`: a port, group, instance, zone, member or certificate that no longer resolves.
+//! The problem `broken-reference`: a port, group, instance, bucket, zone, member or certificate that no longer resolves.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::site::{Site, member_reference};
 use crate::{
     cloud::Cloud,
-    metadata::{networks::GroupRecord, records::BalancerRecord},
+    metadata::records::{BalancerRecord, PoolRecord},
     plan::Plan,
 };
 
@@ -59,10 +59,9 @@ impl ReferenceCache {
     }
 
     async fn check(&self, site: &Site<'_>, cloud: &Cloud) {
-        let groups = groups(site);
+        let pools = pools(site);
         let mut broken = Vec::new();
-        let lookup =
-            find_broken_references(cloud, site.project(), site.id, site.record, &groups, &mut broken);
+        let lookup = find_broken_references(cloud, site.project(), site.id, site.record, &pools, &mut broken);
         let is_complete = matches!(timeout(LOOKUP_TIMEOUT, lookup).await, Ok(Ok(())));
         let mut entries = self.0.lock();
         let Some(entry) = entries.get_mut(&site.id) else { return };
@@ -76,21 +75,24 @@ impl ReferenceCache {
 }
 
 fn has_remote_references(site: &Site<'_>) -> bool {
-    site.record.vip.is_some() || site.record.dns_names().next().is_some() || !groups(site).is_empty()
+    let has_references = |pool: &&PoolRecord| !pool.groups.is_empty() || pool.bucket.is_some();
+    site.record.vip.is_some()
+        || site.record.dns_names().next().is_some()
+        || pools(site).iter().any(has_references)
 }
 
-fn groups<'a>(site: &Site<'a>) -> Vec<&'a GroupRecord> {
-    site.pools().into_iter().flat_map(|pool| &pool.record.groups).collect()
+fn pools<'a>(site: &Site<'a>) -> Vec<&'a PoolRecord> {
+    site.pools().into_iter().map(|pool| pool.record).collect()
 }
 
-/// Adds a description of each port, group or zone that another service no longer has. If a service does not
+/// Adds a description of each port, group, bucket or zone that another service no longer has. If a service does not
 /// answer, the others are still asked before its error is returned.
 pub(crate) async fn find_broken_references(
     cloud: &Cloud,
     project: &str,
     id: Uuid,
     balancer: &BalancerRecord,
-    groups: &[&GroupRecord],
+    pools: &[&PoolRecord],
     broken: &mut Vec<String>,
 ) -> Result<(), Status> {
     let mut result = Ok(());
@@ -105,14 +107,26 @@ pub(crate) async fn find_broken_references(
         }
     }
     for (name, is_restricted) in balancer.dns_names() {
-        let Err(status) = cloud.dns.check_for(name, is_restricted.then_some(project)).await else { continue };
+        let replaces = balancer.replacing_dns_names.contains(name);
+        let Err(status) = cloud.dns.check_name(name, is_restricted.then_some(project), replaces).await else {
+            continue;
+        };
         if matches!(status.code(), Code::NotFound | Code::AlreadyExists | Code::PermissionDenied) {
             broken.push(format!("the DNS name {name} is not published: {}", status.message()));
         } else {
             result = Err(status);
         }
     }
-    for group in groups {
+    for bucket in pools.iter().filter_map(|pool| pool.bucket.as_ref()) {
+        let Err(status) = cloud.check_bucket(project, bucket).await else { continue };
+        if status.code() == Code::NotFound {
+            broken
+                .push(format!("the project has no bucket {bucket}; create it, or change the site's member"));
+        } else {
+            broken.push(format!("bucket {bucket} cannot be read: {}", status.message()));
+        }
+    }
+    for group in pools.iter().flat_map(|pool| &pool.groups) {
         let Err(status) = cloud.ports(project, "", &group.id.to_string()).await else { continue };
         if status.code() == Code::NotFound {
             let member = format!("group:{}:{}", group.name, group.port);

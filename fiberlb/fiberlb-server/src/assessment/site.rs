@@ -132,7 +132,7 @@ pub(super) fn member_reference(address: IpAddr, member: &MemberRecord) -> String
 
 impl NodeRecord {
     /// The reason why the node does not serve a listener.
-    pub(super) fn listener_failure(&self, id: Uuid) -> Option<&str> {
+    pub(crate) fn listener_failure(&self, id: Uuid) -> Option<&str> {
         let remark = self.listeners.iter().find(|remark| !remark.gets_traffic && remark.ids.contains(&id))?;
         Some(&remark.message)
     }

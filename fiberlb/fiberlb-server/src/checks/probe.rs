@@ -203,25 +203,13 @@ mod tests {
         Check { timeout: Duration::from_secs(10), transport: CheckTransport::Tcp, request: Some(request) }
     }
 
-    fn target_at(address: SocketAddr) -> Target {
-        Target {
-            address,
-            check_address: address,
-            host: None,
-            interface: None,
-            is_http2: false,
-            proxy: None,
-            tls: None,
-        }
-    }
-
     #[tokio::test]
     async fn tcp_check_needs_only_a_connection() {
         let tcp = Check { timeout: Duration::from_secs(10), transport: CheckTransport::Tcp, request: None };
         let (listener, address) = listener();
-        assert_eq!(check(&target_at(address), &tcp).await, Some(Ok(())));
+        assert_eq!(check(&Target::plain(address), &tcp).await, Some(Ok(())));
         drop(listener);
-        assert_eq!(check(&target_at(address), &tcp).await, Some(Err("connection refused".to_owned())));
+        assert_eq!(check(&Target::plain(address), &tcp).await, Some(Err("connection refused".to_owned())));
     }
 
     #[tokio::test]
@@ -241,7 +229,7 @@ mod tests {
                 stream.write_all(response.as_bytes()).unwrap();
                 String::from_utf8_lossy(&request[..bytes]).into_owned()
             });
-            let outcome = check(&target_at(address), &http("200-204")).await;
+            let outcome = check(&Target::plain(address), &http("200-204")).await;
             assert_eq!(outcome, Some(expected.map_err(str::to_owned)), "{response:?}");
             let request = member.join().unwrap();
             assert!(
@@ -256,7 +244,7 @@ mod tests {
         let (_listener, address) = listener();
         let short_timeout = Check { timeout: Duration::from_millis(20), ..http("200") };
         assert_eq!(
-            check(&target_at(address), &short_timeout).await,
+            check(&Target::plain(address), &short_timeout).await,
             Some(Err("timed out after 20 ms".to_owned()))
         );
     }
@@ -271,7 +259,7 @@ mod tests {
             (&stream).write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
             (lines[0].clone(), checker.port())
         });
-        let target = Target { proxy: Some(proxy_protocol::ProxyVersion::V1), ..target_at(address) };
+        let target = Target { proxy: Some(proxy_protocol::ProxyVersion::V1), ..Target::plain(address) };
         assert_eq!(check(&target, &http("200")).await, Some(Ok(())));
         let (header, port) = member.join().unwrap();
         assert_eq!(header, format!("PROXY TCP4 127.0.0.1 127.0.0.1 {port} {}", address.port()));
@@ -287,9 +275,9 @@ mod tests {
             transport: CheckTransport::Udp,
             request: None,
         };
-        assert_eq!(check(&target_at(silent_address), &udp(50)).await, Some(Ok(())));
+        assert_eq!(check(&Target::plain(silent_address), &udp(50)).await, Some(Ok(())));
         assert_eq!(
-            check(&target_at(closed_address), &udp(20_000)).await,
+            check(&Target::plain(closed_address), &udp(20_000)).await,
             Some(Err("connection refused".to_owned()))
         );
     }
@@ -303,7 +291,7 @@ mod tests {
             stream.read(&mut [0; 1_024]).unwrap()
         });
         let hello = Check { timeout: Duration::from_secs(10), transport: CheckTransport::Tls, request: None };
-        assert!(matches!(check(&target_at(address), &hello).await, Some(Err(_))));
+        assert!(matches!(check(&Target::plain(address), &hello).await, Some(Err(_))));
         assert!(member.join().unwrap() > 0);
     }
 

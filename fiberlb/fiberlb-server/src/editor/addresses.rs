@@ -5,7 +5,6 @@ use std::{
     net::IpAddr,
 };
 
-use fiberlb_proto::v1::{ListenerSpec, LoadBalancerSpec};
 use metadata_store::{MetadataStore as _, StoreError, Version};
 use photon_records::{Change, read};
 use uuid::Uuid;
@@ -20,6 +19,8 @@ use crate::{
     },
     spec::{InvalidField, quoted},
 };
+
+const PUBLIC_ADDRESSES_MAX: usize = 256;
 
 /// An error from allocating an address or changing an address pool.
 #[derive(Debug, thiserror::Error)]
@@ -36,20 +37,22 @@ pub(crate) enum AddressError {
     Exists(String),
     #[error("the range overlaps address pool {0}")]
     Overlaps(String),
+    #[error("{PUBLIC_ADDRESSES_MAX} addresses have a public address, which is the limit")]
+    TooManyPublic,
     #[error("load balancer {user} has an address of the pool")]
     InUse { user: Uuid },
 }
 
 impl Transaction<'_, '_> {
-    /// Allocates the requested address, or a free one from the spec's pool, to a new load balancer. The
-    /// commit fails if the address is taken concurrently.
+    /// Allocates the requested address, or a free one from `pool`, to a load balancer. The commit fails if the
+    /// address is taken concurrently. With `can_share`, other load balancers may have the requested one too.
     pub(super) async fn reserve_address(
         &mut self,
         balancer: Uuid,
         requested: Option<IpAddr>,
-        spec: &LoadBalancerSpec,
+        pool: &str,
+        can_share: bool,
     ) -> Result<Option<IpAddr>, EditError> {
-        let pool = spec.address_pool.as_str();
         if requested.is_none() && pool.is_empty() {
             return Ok(None);
         }
@@ -74,7 +77,7 @@ impl Transaction<'_, '_> {
                 Some((name, _)) => {
                     let key = keys::address(name, address);
                     if let Some((version, mut record)) = self.records.read::<AddressRecord>(&key).await? {
-                        if spec.listeners.is_empty() || !spec.listeners.iter().all(has_host_names) {
+                        if !can_share {
                             return Err(AddressError::Taken(address).into());
                         }
                         record.others.insert(balancer, self.project.to_owned());
@@ -95,16 +98,13 @@ impl Transaction<'_, '_> {
         Ok(Some(address))
     }
 
-    /// Releases the address of a load balancer that is being deleted.
-    pub(super) async fn release_address(
-        &mut self,
-        balancer: Uuid,
-        address: Option<IpAddr>,
-    ) -> Result<(), EditError> {
-        let Some(address) = address else { return Ok(()) };
+    /// Releases an address that a load balancer no longer uses.
+    pub(super) async fn release_address(&mut self, balancer: Uuid, address: IpAddr) -> Result<(), EditError> {
         let (version, pools) = address_pools(self.records.store()).await?;
         // Conflict with a concurrent pool creation, which would reserve the address for this load balancer.
-        self.records.require_unchanged(keys::ADDRESS_POOLS.to_owned(), version);
+        if !self.records.has_version_check(keys::ADDRESS_POOLS) {
+            self.records.require_unchanged(keys::ADDRESS_POOLS.to_owned(), version);
+        }
         let Some((name, _)) = pools.containing(address) else { return Ok(()) };
         let key = keys::address(name, address);
         let stored: Option<(Version, AddressRecord)> = self.records.read(&key).await?;
@@ -115,10 +115,6 @@ impl Transaction<'_, '_> {
         }
         Ok(())
     }
-}
-
-fn has_host_names(listener: &ListenerSpec) -> bool {
-    listener.host_names.as_ref().is_some_and(|list| !list.names.is_empty())
 }
 
 async fn address_pools(store: &ServiceStore) -> Result<(Version, AddressPools), StoreError> {
@@ -280,6 +276,20 @@ impl Editor {
         .await
     }
 
+    /// Sets the public address or name that stands for `address`. An empty `target` deletes the entry.
+    pub(crate) async fn set_public_address(&self, address: &str, target: &str) -> Result<Version, EditError> {
+        let change = |pools: &mut AddressPools| {
+            pools.public.insert(address.to_owned(), target.to_owned());
+            pools.public.retain(|_, target| !target.is_empty());
+            if pools.public.len() > PUBLIC_ADDRESSES_MAX { Err(AddressError::TooManyPublic) } else { Ok(()) }
+        };
+        self.edit_address_pools(EditAddressPools {
+            change: &change,
+            precondition: Precondition::Unconditional,
+        })
+        .await
+    }
+
     async fn edit_address_pools(&self, change: EditAddressPools<'_>) -> Result<Version, EditError> {
         let ((), version) = self.runner.edit(keys::ADDRESS_POOLS, &change).await?;
         Ok(version)
@@ -290,6 +300,7 @@ impl Editor {
 mod tests {
     use std::{sync::Arc, time::Duration};
 
+    use fiberlb_proto::v1::LoadBalancerSpec;
     use metadata_store::EmbeddedStore;
     use tempfile::TempDir;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fiberlb_proto::v1::LoadBalancerSpec;
+use fiberlb_proto::v1::{ListenerSpec, LoadBalancerSpec, SiteDefinition};
 use metadata_store::Version;
 use photon_records::declarations::dry_run;
 use uuid::Uuid;
@@ -40,25 +40,47 @@ impl Change for CreateBalancer<'_> {
     type Output = (Uuid, CreatedBalancer);
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        self.create(transaction, None).await
+    }
+}
+
+impl CreateBalancer<'_> {
+    /// `definition` has the settings and the redirect of the site that the spec describes.
+    pub(super) async fn create(
+        &self,
+        transaction: &mut Transaction<'_, '_>,
+        definition: Option<&SiteDefinition>,
+    ) -> Result<(Uuid, CreatedBalancer), EditError> {
+        let replaces = self.spec.replace_dns_records;
         let (id, mut record) = match transaction.create_vip_in_subnet(self.spec).await? {
             Some(balancer) => balancer,
             None => {
                 let id = Uuid::now_v7();
                 let record = spec::balancer(self.spec, None, transaction.privileges)?;
-                let address = transaction.reserve_address(id, record.address, self.spec).await?;
+                let listeners = &self.spec.listeners;
+                let can_share =
+                    definition.is_some() || (!listeners.is_empty() && listeners.iter().all(has_host_names));
+                let address = transaction
+                    .reserve_address(id, record.address, &self.spec.address_pool, can_share)
+                    .await?;
                 (id, BalancerRecord { address, ..record })
             }
         };
         record.stamp = transaction.stamp();
         if !self.spec.dns_name().is_empty() {
-            transaction.set_dns_name(id, &mut record, self.spec.dns_name()).await?;
+            transaction.set_dns_name(id, &mut record, self.spec.dns_name(), replaces).await?;
         }
         transaction.usage.allocate(Kind::Balancer, 1)?;
         transaction.rename(Kind::Balancer, id, "", &record.name).await?;
         let certificates = transaction.add_certificates(self.spec).await?;
         if let Some(spec) = &self.spec.site {
-            record.site = Box::pin(transaction.new_site(id, spec, &self.spec.listeners)).await?;
+            record.site = Box::pin(transaction.new_site(id, spec, &self.spec.listeners, replaces)).await?;
         }
+        if let Some((site, definition)) = record.site.as_mut().zip(definition) {
+            let has_bucket = self.spec.pools.iter().any(|pool| !pool.bucket.is_empty());
+            Box::pin(transaction.define_site(id, site, definition, has_bucket)).await?;
+        }
+        note_replacing_names(None, &mut record, replaces);
         transaction.records.create(keys::object(Kind::Balancer, transaction.project, id), &record)?;
         let mut listeners = Vec::new();
         let mut pools = BTreeMap::new();
@@ -110,8 +132,9 @@ impl Transaction<'_, '_> {
         id: Uuid,
         record: &mut BalancerRecord,
         name: &str,
+        replaces_records: bool,
     ) -> Result<(), EditError> {
-        let DnsNameRecord { name, is_restricted } = self.check_dns_name(id, name).await?;
+        let DnsNameRecord { name, is_restricted } = self.check_dns_name(id, name, replaces_records).await?;
         record.dns_name = name;
         record.is_dns_name_restricted = is_restricted;
         Ok(())
@@ -122,16 +145,35 @@ impl Transaction<'_, '_> {
         &mut self,
         balancer: Uuid,
         name: &str,
+        replaces_records: bool,
     ) -> Result<DnsNameRecord, EditError> {
+        if replaces_records {
+            Box::pin(self.editor.release_gate.require("replacing DNS records")).await?;
+        }
         let is_restricted = !self.privileges.is_operator && !name.is_empty();
         if is_restricted {
             Box::pin(self.editor.owners_gate.require("a DNS name from a project's member")).await?;
         }
-        let result = Box::pin(self.cloud.dns.check_for(name, is_restricted.then_some(self.project))).await;
+        let project = is_restricted.then_some(self.project);
+        let result = Box::pin(self.cloud.dns.check_name(name, project, replaces_records)).await;
         let name = result.or_else(|refusal| dry_run::excuse_dns_name(name, refusal))?;
         self.name_users.push((Kind::Balancer, balancer));
         Ok(DnsNameRecord { name, is_restricted })
     }
+}
+
+fn has_host_names(listener: &ListenerSpec) -> bool {
+    listener.host_names.as_ref().is_some_and(|list| !list.names.is_empty())
+}
+
+/// Forgets the names that are gone. With `replaces`, the names that `previous` lacks replace their records.
+fn note_replacing_names(previous: Option<&BalancerRecord>, record: &mut BalancerRecord, replaces: bool) {
+    let is_new =
+        |name: &str| previous.is_none_or(|previous| previous.dns_names().all(|(old, _)| old != name));
+    let names = record.dns_names().map(|(name, _)| name);
+    let replacing =
+        names.filter(|name| record.replacing_dns_names.contains(*name) || (replaces && is_new(name)));
+    record.replacing_dns_names = replacing.map(str::to_owned).collect();
 }
 
 fn unknown_default_pool(name: &str) -> EditError {
@@ -150,18 +192,35 @@ impl Change for UpdateBalancer<'_> {
     type Output = BalancerRecord;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        self.update(transaction, None).await
+    }
+}
+
+impl UpdateBalancer<'_> {
+    /// `definition` has the other changes of the site that the spec describes.
+    pub(super) async fn update(
+        &self,
+        transaction: &mut Transaction<'_, '_>,
+        definition: Option<&SiteDefinition>,
+    ) -> Result<BalancerRecord, EditError> {
+        let replaces = self.spec.replace_dns_records;
         let (version, previous): (_, BalancerRecord) =
             transaction.object_at_version(Kind::Balancer, self.id, self.expected).await?;
         let record = spec::balancer(self.spec, Some(previous.clone()), transaction.privileges)?;
         let mut record = BalancerRecord { stamp: transaction.restamp(&previous.stamp), ..record };
         if let Some(name) = self.spec.dns_name.as_ref().filter(|name| **name != previous.dns_name) {
-            transaction.set_dns_name(self.id, &mut record, name).await?;
+            transaction.set_dns_name(self.id, &mut record, name, replaces).await?;
         }
         if let Some(spec) = &self.spec.site {
             transaction.add_certificates(self.spec).await?;
-            record.site =
-                Some(Box::pin(transaction.update_site(self.id, previous.site.as_ref(), spec)).await?);
+            let mut draft =
+                Box::pin(transaction.draft_site(self.id, previous.site.as_ref(), spec, replaces)).await?;
+            if let Some(definition) = definition {
+                Box::pin(transaction.redefine_site(self.id, &mut record, &mut draft, definition)).await?;
+            }
+            record.site = Some(Box::pin(transaction.finish_site(draft)).await?);
         }
+        note_replacing_names(Some(&previous), &mut record, replaces);
         if record.vip.is_some() && record.name != previous.name {
             transaction.schedule("", Cleanup::VipHolder { balancer: self.id })?;
         }
@@ -204,7 +263,9 @@ impl Change for DeleteBalancer {
         if let Some(certificate) = record.site.as_ref().and_then(|site| site.certificate) {
             transaction.schedule("", Cleanup::SiteCertificate { certificate })?;
         }
-        transaction.release_address(self.id, record.address).await?;
+        for address in record.bound_addresses() {
+            transaction.release_address(self.id, address).await?;
+        }
         transaction.usage.release(Kind::Balancer, 1);
         transaction.usage.finish_deletion(self.id);
         transaction.rename(Kind::Balancer, self.id, &record.name, "").await?;

@@ -131,7 +131,7 @@ impl Editor {
         pools: &AddressPools,
     ) -> Result<BTreeSet<IpAddr>, StoreError> {
         let balancers = self.objects::<BalancerRecord>(Kind::Balancer, project).await?;
-        let addresses = balancers.iter().filter_map(|balancer| balancer.record.address);
+        let addresses = balancers.iter().flat_map(|balancer| balancer.record.bound_addresses());
         Ok(addresses.filter(|address| pools.containing(*address).is_some()).collect())
     }
 

@@ -74,7 +74,7 @@ impl HostRecord {
     }
 
     /// Compares everything but the template.
-    fn is_same(&self, other: &Self) -> bool {
+    pub(super) fn is_same(&self, other: &Self) -> bool {
         self.name == other.name && self.port == other.port && self.is_restricted == other.is_restricted
     }
 

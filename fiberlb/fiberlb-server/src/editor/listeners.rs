@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{
     Change, EditError,
-    sites::ensure_no_bypass,
+    sites::{ensure_no_bypass, settings_of},
     transaction::{Frontend, Transaction},
 };
 use crate::{
@@ -40,8 +40,12 @@ impl Change for CreateListener<'_> {
             require_pool(transaction, self.balancer, "default_pool", pool, protocol).await?;
         }
         let frontend = Frontend { balancer: self.balancer, address: balancer.address, pool: self.pool };
-        let (id, record) = transaction.add_site_listener(frontend, self.spec, balancer.site.as_ref()).await?;
-        ensure_no_bypass(balancer.site.as_ref(), &record)?;
+        let mut site = balancer.site;
+        if let Some(site) = site.as_mut().filter(|site| site.settings.is_none()) {
+            site.settings = settings_of(&transaction.web_listeners(self.balancer).await?);
+        }
+        let (id, record) = transaction.add_site_listener(frontend, self.spec, site.as_ref()).await?;
+        ensure_no_bypass(site.as_ref(), &record)?;
         Ok((id, record))
     }
 }
@@ -75,6 +79,9 @@ impl Transaction<'_, '_> {
         previous: &ListenerRecord,
         record: &ListenerRecord,
     ) -> Result<(), EditError> {
+        if let Some((before, after)) = previous.certificates.as_ref().zip(record.certificates.as_ref()) {
+            Box::pin(self.lend_certificate(before.default, after.default)).await?;
+        }
         self.update_listener_certificate_refs(
             id,
             previous.certificates.as_ref(),
@@ -107,6 +114,9 @@ impl Transaction<'_, '_> {
         };
         if limits(updated) && !previous.is_some_and(limits) {
             Box::pin(self.editor.applications_gate.require("a body limit or a tunnel timeout")).await?;
+        }
+        if updated.handling.compresses && !previous.is_some_and(|previous| previous.handling.compresses) {
+            Box::pin(self.editor.release_gate.require("compression")).await?;
         }
         Ok(())
     }

@@ -10,8 +10,9 @@ use uuid::Uuid;
 
 use super::{Author, Change, EditError, Editor, certificates::files, transaction::Transaction};
 use crate::{
-    acme::{Failure, NO_LISTENER_MESSAGE, Responders},
+    acme::{Failure, NO_LISTENER_MESSAGE},
     certificates::{Pair, Vault},
+    desired_state::DesiredState,
     metadata::{
         acme::{AcmeCaRecord, AcmeRecord, OrderRecord},
         keys::{self, Kind},
@@ -127,20 +128,21 @@ impl Editor {
         &self.vault
     }
 
-    /// Returns the listeners that are to serve the challenges of a certificate that was read at `version`.
-    pub(crate) async fn challenge_listeners(
+    /// Returns the load balancers and listeners that may serve the challenges of a certificate that was read at
+    /// `version`.
+    pub(crate) async fn challenge_state(
         &self,
         project: &str,
         acme: &AcmeRecord,
         version: Version,
-    ) -> Result<Responders, EditError> {
+    ) -> Result<DesiredState, EditError> {
         // The listener that a waiting order needs is newer than the certificate, so the plan may still lack it.
         if acme.failure != NO_LISTENER_MESSAGE
             && let Some(plan) = self.plan_at(version).await
         {
-            return Ok(Responders::select(&plan.source, project, &acme.hosts));
+            return Ok(plan.source.clone());
         }
-        Ok(Responders::select(&self.name_users(Some(project)).await?, project, &acme.hosts))
+        Ok(self.name_users(Some(project)).await?)
     }
 
     /// The CA that an operator has chosen through the API, with the record's version.
@@ -160,6 +162,36 @@ impl Editor {
 }
 
 impl Transaction<'_, '_> {
+    /// Copies a listener's working certificate into its `successor`, if the CA has not issued that yet. Clients
+    /// then get the working one until it has, even if its own record is deleted.
+    pub(super) async fn lend_certificate(&mut self, working: Uuid, successor: Uuid) -> Result<(), EditError> {
+        if working == successor {
+            return Ok(());
+        }
+        let key = keys::object(Kind::Certificate, self.project, successor);
+        let (version, mut record) = match self.records.written::<CertificateRecord>(&key)? {
+            Some(record) => (None, record),
+            None => {
+                let (version, record) = self.object(Kind::Certificate, successor).await?;
+                (Some(version), record)
+            }
+        };
+        let Some(acme) = record.acme.as_mut().filter(|acme| acme.is_self_signed()) else { return Ok(()) };
+        let lender: Option<CertificateRecord> =
+            self.current(&keys::object(Kind::Certificate, self.project, working)).await?;
+        let is_working =
+            |lender: &CertificateRecord| !lender.acme.as_ref().is_some_and(AcmeRecord::is_self_signed);
+        let Some(lender) = lender.filter(is_working) else { return Ok(()) };
+        acme.is_borrowed = true;
+        record.sealed_key = self.vault.seal(successor, &self.vault.open(working, &lender.sealed_key)?)?;
+        record.chain = lender.chain;
+        match version {
+            Some(version) => self.records.replace(key, version, &record)?,
+            None => self.records.amend(&key, &record)?,
+        }
+        Ok(())
+    }
+
     /// Returns `record` with the ACME request from `spec`, or `None` if `spec` has none. Until the
     /// certificate is issued, listeners serve the previous one or a placeholder.
     pub(super) async fn apply_acme_spec(
@@ -205,7 +237,7 @@ impl Transaction<'_, '_> {
         if acme.uses_dns() {
             Box::pin(self.editor.authorize_dns01(self.project, &acme)).await?;
         }
-        if !record.chain.is_empty() && !acme.is_placeholder {
+        if !record.chain.is_empty() && !acme.is_self_signed() {
             return Ok(Some(CertificateRecord { acme: Some(acme), ..record.clone() }));
         }
         let placeholder = Pair::placeholder(&acme.hosts)

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{Change, EditError, listeners::require_pool, transaction::Transaction};
 use crate::{
     metadata::{
-        handling::{PolicyRecord, WeightedPoolRecord},
+        handling::{HandlingRecord, PolicyRecord, WeightedPoolRecord},
         keys::{self, Kind},
         records::{ListenerProtocol, ListenerRecord},
     },
@@ -21,7 +21,7 @@ use crate::{
 pub(super) const POLICIES_MAX: usize = 250;
 
 /// A policy with its zero-based position.
-type IndexedPolicy = (usize, PolicyRecord);
+pub(super) type IndexedPolicy = (usize, PolicyRecord);
 
 /// Creates a policy.
 #[derive(Debug)]
@@ -43,6 +43,7 @@ impl Change for CreatePolicy<'_> {
         transaction.usage.ensure_not_deleting(Kind::Balancer, listener.balancer)?;
         let previous = listener.clone();
         let policy = transaction.build_policy(listener.balancer, self.spec, None).await?;
+        Box::pin(transaction.ensure_not_site_policy(listener.balancer, &policy.name)).await?;
         let policies = &mut listener.handling.policies;
         if policies.len() >= POLICIES_MAX {
             return Err(too_many(policies.len() + 1));
@@ -73,6 +74,7 @@ impl Change for UpdatePolicy<'_> {
         let previous = listener.clone();
         let policies = &mut listener.handling.policies;
         let index = find_policy(policies, self.policy)?;
+        Box::pin(transaction.leave_site(previous.balancer, &policies[index].name)).await?;
         let policy =
             transaction.build_policy(previous.balancer, self.spec, Some(policies.remove(index))).await?;
         let index = insert_policy(policies, self.spec.position, index, policy.clone())?;
@@ -100,7 +102,7 @@ impl Change for DeletePolicy<'_> {
         let previous = listener.clone();
         let policies = &mut listener.handling.policies;
         let index = find_policy(policies, self.policy)?;
-        policies.remove(index);
+        Box::pin(transaction.leave_site(previous.balancer, &policies.remove(index).name)).await?;
         transaction.store_handling(self.listener, (version, &previous), listener)
     }
 }
@@ -121,7 +123,7 @@ pub(crate) fn find_policy(policies: &[PolicyRecord], name_or_id: &str) -> Result
 }
 
 /// Inserts a policy at the one-based `position`, or else at `default_index`. Returns its index.
-fn insert_policy(
+pub(super) fn insert_policy(
     policies: &mut Vec<PolicyRecord>,
     position: Option<u32>,
     default_index: usize,
@@ -151,6 +153,13 @@ pub(super) fn ensure_pools_fit(pools: impl Iterator<Item = Uuid>) -> Result<(), 
     }
 }
 
+pub(super) fn ensure_policies_fit(handling: &HandlingRecord) -> Result<(), EditError> {
+    if handling.policies.len() > POLICIES_MAX {
+        return Err(too_many(handling.policies.len()));
+    }
+    Ok(ensure_pools_fit(handling.pools())?)
+}
+
 fn too_many(count: usize) -> EditError {
     InvalidField::new("policies", format!("a list of {count}"), format!("at most {POLICIES_MAX}")).into()
 }
@@ -177,7 +186,7 @@ impl Transaction<'_, '_> {
     }
 
     /// Builds a policy from `spec`, and assigns ids to a new policy and to new rules.
-    async fn build_policy(
+    pub(super) async fn build_policy(
         &mut self,
         balancer: Uuid,
         spec: &PolicySpec,

@@ -2,6 +2,7 @@
 
 use fiberlb_proto::v1::PoolSpec;
 use metadata_store::Version;
+use photon_records::declarations::dry_run;
 use uuid::Uuid;
 
 use super::{Change, EditError, transaction::Transaction};
@@ -20,6 +21,24 @@ pub(super) fn with_monitor_id(record: PoolRecord, previous: Option<&MonitorRecor
         None => MonitorRecord { common: MonitorCommon { id: Uuid::now_v7(), ..monitor.common }, ..monitor },
     });
     PoolRecord { monitor, ..record }
+}
+
+impl Transaction<'_, '_> {
+    /// Checks that the project has a pool's new bucket.
+    pub(super) async fn check_bucket(
+        &self,
+        previous: Option<&str>,
+        pool: &PoolRecord,
+    ) -> Result<(), EditError> {
+        let Some(bucket) = pool.bucket.as_deref().filter(|bucket| Some(*bucket) != previous) else {
+            return Ok(());
+        };
+        self.editor.release_gate.require("a bucket as a member").await?;
+        if !dry_run::skips("whether the project has the bucket") {
+            self.cloud.check_bucket(self.project, bucket).await?;
+        }
+        Ok(())
+    }
 }
 
 /// Creates a pool with its members.
@@ -66,6 +85,7 @@ impl Change for UpdatePool<'_> {
             )
             .await?;
         let mut record = PoolRecord { tls, stamp: transaction.restamp(&previous.stamp), ..record };
+        Box::pin(transaction.check_bucket(previous.bucket.as_deref(), &record)).await?;
         transaction.change_groups(self.spec, &mut record.groups).await?;
         if record.groups != previous.groups {
             transaction.ensure_pool_not_deleting(self.id, &record)?;

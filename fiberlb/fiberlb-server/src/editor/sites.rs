@@ -1,8 +1,8 @@
-//! Sites: load balancers whose listeners share their host names, certificate and access rules.
+//! Sites: load balancers whose listeners share their host names, certificate, access rules, policies and settings.
 //!
 //! A change of the site is written to all listeners in the same commit. A change of one listener's names or
 //! certificate is a change of the site, unless that listener was given its own. A rule is the site's for as long as
-//! all listeners have it.
+//! all listeners have it, and a setting becomes the site's once they all have it.
 
 use fiberlb_proto::v1::{self, AcmeSpec, CertificateSpec, HostNames, ListenerSpec, SiteSpec};
 use metadata_store::Version;
@@ -13,6 +13,7 @@ use uuid::Uuid;
 use super::{
     Change as _, EditError, Stored, UpdateCertificate,
     dependencies::name_or_id,
+    site_policies::follow_site_policies,
     transaction::{Frontend, Transaction},
 };
 use crate::{
@@ -22,21 +23,41 @@ use crate::{
         cleanups::Cleanup,
         keys::{self, Kind},
         records::{BalancerRecord, CertificateRecord, ListenerRecord},
-        sites::{DnsNameRecord, SITE_CERTIFICATE, SiteRecord},
+        sites::{DnsNameRecord, SITE_CERTIFICATE, SiteRecord, SiteSettings},
     },
+    plan::HTTPS_PORT,
     spec::{self, InvalidField},
 };
 
 const DNS_NAMES_MAX: usize = 100;
 
 /// A load balancer's HTTP and HTTPS listeners.
-type Listeners = Vec<Stored<ListenerRecord>>;
+pub(super) type Listeners = Vec<Stored<ListenerRecord>>;
+
+/// A change of a site that has not been written to its listeners yet.
+#[derive(Debug)]
+pub(super) struct SiteDraft {
+    pub(super) before: SiteRecord,
+    pub(super) after: SiteRecord,
+    pub(super) listeners: Listeners,
+}
+
+/// The listener that a site's visitors use: the one on port 443, or else the oldest.
+pub(super) fn main_listener(listeners: &Listeners) -> Option<&ListenerRecord> {
+    let records = || listeners.iter().map(|listener| &listener.record);
+    records().find(|record| record.port == HTTPS_PORT).or_else(|| records().next())
+}
+
+/// The settings of a site that has not stored any.
+pub(super) fn settings_of(listeners: &Listeners) -> Option<SiteSettings> {
+    main_listener(listeners).map(SiteSettings::of)
+}
 
 fn certificate_of(listener: &ListenerRecord) -> Option<Uuid> {
     listener.certificates.as_ref().map(|served| served.default)
 }
 
-fn precondition(message: String) -> EditError {
+pub(super) fn precondition(message: String) -> EditError {
     EditError::Service(Code::FailedPrecondition, message)
 }
 
@@ -91,6 +112,7 @@ impl Transaction<'_, '_> {
         balancer: Uuid,
         spec: &SiteSpec,
         listeners: &[ListenerSpec],
+        replaces_records: bool,
     ) -> Result<Option<SiteRecord>, EditError> {
         // Listeners that bring their own names work without a site.
         let is_optional = spec.dns_names.as_ref().is_none_or(|list| list.names.is_empty())
@@ -100,7 +122,7 @@ impl Transaction<'_, '_> {
             Err(_closed) if is_optional => return Ok(None),
             result => result?,
         }
-        self.apply_site_spec(balancer, SiteRecord::default(), spec).await.map(Some)
+        self.apply_site_spec(balancer, SiteRecord::default(), spec, replaces_records).await.map(Some)
     }
 
     async fn apply_site_spec(
@@ -108,6 +130,7 @@ impl Transaction<'_, '_> {
         balancer: Uuid,
         mut site: SiteRecord,
         spec: &SiteSpec,
+        replaces_records: bool,
     ) -> Result<SiteRecord, EditError> {
         if spec.host_names.is_some() {
             let listener = ListenerSpec {
@@ -133,7 +156,7 @@ impl Transaction<'_, '_> {
             if !site.dns_names.iter().any(|entry| is_same(&entry)) {
                 let entry = match previous.iter().find(is_same) {
                     Some(entry) => entry.clone(),
-                    None => self.check_dns_name(balancer, name).await?,
+                    None => self.check_dns_name(balancer, name, replaces_records).await?,
                 };
                 site.dns_names.push(entry);
             }
@@ -151,18 +174,21 @@ impl Transaction<'_, '_> {
         let has_requests =
             || spec::listener(spec, None, self.privileges).is_ok_and(|new| new.protocol.has_requests());
         let Some(site) = site.filter(|_| has_requests()) else {
-            return Box::pin(self.add_listener(frontend, spec, Vec::new())).await;
+            return Box::pin(self.add_listener(frontend, spec, None)).await;
         };
         let mut spec = spec.clone();
         spec.host_names.get_or_insert_with(|| HostNames { names: site.host_names.clone() });
         if spec.protocol() == v1::ListenerProtocol::TerminatedHttps && spec.default_certificate.is_none() {
             spec.default_certificate = site.certificate.map(|id| id.to_string());
         }
-        Box::pin(self.add_listener(frontend, &spec, site.access_rules.clone())).await
+        if let Some(settings) = &site.settings {
+            spec::site::inherit(&mut spec, settings.into());
+        }
+        Box::pin(self.add_listener(frontend, &spec, Some(site))).await
     }
 
     /// Reads a load balancer's listeners. The commit fails if one is added or removed meanwhile.
-    async fn web_listeners(&mut self, balancer: Uuid) -> Result<Listeners, EditError> {
+    pub(super) async fn web_listeners(&mut self, balancer: Uuid) -> Result<Listeners, EditError> {
         self.guards_usage = true;
         let [ids, _] = self.dependents(Kind::Balancer, balancer, [Kind::Listener, Kind::Pool]).await?;
         let mut listeners = Listeners::new();
@@ -177,21 +203,27 @@ impl Transaction<'_, '_> {
         Ok(listeners)
     }
 
-    /// Changes a site, or makes a load balancer one. The caller stores the result.
-    pub(super) async fn update_site(
+    /// Begins to change a site, or to make a load balancer one.
+    pub(super) async fn draft_site(
         &mut self,
         balancer: Uuid,
         previous: Option<&SiteRecord>,
         spec: &SiteSpec,
-    ) -> Result<SiteRecord, EditError> {
+        replaces_records: bool,
+    ) -> Result<SiteDraft, EditError> {
         let listeners = self.web_listeners(balancer).await?;
         let before = match previous {
             Some(site) => site.clone(),
             None => self.adopt(&listeners, spec).await?,
         };
-        let after = self.apply_site_spec(balancer, before.clone(), spec).await?;
-        self.apply_site(&before, &after, listeners, None).await?;
-        Ok(after)
+        let after = self.apply_site_spec(balancer, before.clone(), spec, replaces_records).await?;
+        Ok(SiteDraft { before, after, listeners })
+    }
+
+    /// Writes a draft to the site's listeners. The caller stores the result.
+    pub(super) async fn finish_site(&mut self, draft: SiteDraft) -> Result<SiteRecord, EditError> {
+        self.apply_site(&draft.before, &draft.after, draft.listeners, None).await?;
+        Ok(draft.after)
     }
 
     /// Derives a site from its listeners. It has no names or certificate if theirs differ.
@@ -215,7 +247,7 @@ impl Transaction<'_, '_> {
             host_names: common(names()).cloned().unwrap_or_default(),
             certificate,
             access_rules: common_rules(records()),
-            dns_names: Vec::new(),
+            ..SiteRecord::default()
         })
     }
 
@@ -290,14 +322,18 @@ impl Transaction<'_, '_> {
             .map(|site| (Stored { project: self.project.to_owned(), id: balancer, version, record }, site)))
     }
 
-    fn store_site(&mut self, balancer: Stored<BalancerRecord>, site: SiteRecord) -> Result<(), EditError> {
+    pub(super) fn store_site(
+        &mut self,
+        balancer: Stored<BalancerRecord>,
+        site: SiteRecord,
+    ) -> Result<(), EditError> {
         let stamp = self.restamp(&balancer.record.stamp);
         let record = BalancerRecord { site: Some(site), stamp, ..balancer.record };
         let key = keys::object(Kind::Balancer, self.project, balancer.id);
         Ok(self.records.replace(key, balancer.version, &record)?)
     }
 
-    /// Gives a listener's new names or certificate to its site.
+    /// Gives a listener's new names or certificate to its site, and the settings that all listeners now have.
     pub(super) async fn follow_listener(
         &mut self,
         id: Uuid,
@@ -305,7 +341,9 @@ impl Transaction<'_, '_> {
         record: &ListenerRecord,
     ) -> Result<(), EditError> {
         let names = &record.handling.host_names;
-        if *names == previous.handling.host_names && certificate_of(record) == certificate_of(previous) {
+        let has_same_identity =
+            *names == previous.handling.host_names && certificate_of(record) == certificate_of(previous);
+        if has_same_identity && SiteSettings::of(record) == SiteSettings::of(previous) {
             return Ok(());
         }
         let Some((balancer, before)) = self.site(record.balancer).await? else { return Ok(()) };
@@ -318,6 +356,12 @@ impl Transaction<'_, '_> {
             after.certificate = certificate_of(record);
         }
         let listeners = self.web_listeners(balancer.id).await?;
+        let records = listeners.iter().map(|other| if other.id == id { record } else { &other.record });
+        let settings: Vec<SiteSettings> = records.map(SiteSettings::of).collect();
+        after.settings = before.settings.as_ref().map(|stored| stored.with_common(&settings));
+        if has_same_identity && after == before {
+            return Ok(());
+        }
         self.apply_site(&before, &after, listeners, Some(id)).await?;
         self.store_site(balancer, after)
     }
@@ -366,7 +410,7 @@ impl Transaction<'_, '_> {
 fn ensure_rules_apply(previous: &ListenerRecord, record: &ListenerRecord) -> Result<(), EditError> {
     let rules = &record.handling.access_rules;
     spec::ensure_access_rules_fit(rules)?;
-    super::policies::ensure_pools_fit(record.handling.pools())?;
+    super::policies::ensure_policies_fit(&record.handling)?;
     for rule in rules.iter().filter(|_| record.handling.host_names != previous.handling.host_names) {
         if ensure_hosts_served(rule, &previous.handling.host_names).is_ok() {
             ensure_hosts_served(rule, &record.handling.host_names)?;
@@ -377,7 +421,13 @@ fn ensure_rules_apply(previous: &ListenerRecord, record: &ListenerRecord) -> Res
 
 /// Applies a site's change to one of its listeners. What `before` lacks differed among the listeners.
 fn follow_site(before: &SiteRecord, after: &SiteRecord, listener: &mut ListenerRecord) {
+    if let Some((before, after)) = before.settings.as_ref().zip(after.settings.as_ref()) {
+        SiteSettings::of(listener).following(before, after).write_to(listener);
+    }
     let handling = &mut listener.handling;
+    if before.policies != after.policies {
+        follow_site_policies(&before.policies, &after.policies, &mut handling.policies);
+    }
     if !handling.host_names.is_empty()
         && (before.host_names.is_empty() || handling.host_names == before.host_names)
     {

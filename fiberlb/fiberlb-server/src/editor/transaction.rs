@@ -12,16 +12,16 @@ use uuid::Uuid;
 
 use super::{
     Author, EditError, Editor, certificates::SNI_CERTIFICATES_MAX, policies::POLICIES_MAX,
-    pools::with_monitor_id, vips::PendingVip,
+    pools::with_monitor_id, site_policies::follow_site_policies, vips::PendingVip,
 };
 use crate::{
     certificates::Vault,
     cloud::Cloud,
     metadata::{
-        access::AccessRuleRecord,
         keys::{self, Kind},
         records::{ListenerRecord, MemberRecord, PoolRecord, Stamp},
         sharing::BudgetsRecord,
+        sites::SiteRecord,
         tls::CertificateRefs,
     },
     quota::QuotaUsage,
@@ -194,12 +194,12 @@ impl<'a, 's> Transaction<'a, 's> {
         self.records.named(&keys::name(kind, self.project, name)).await
     }
 
-    /// Adds a listener.
+    /// Adds a listener, with the access rules and policies of its site.
     pub(super) async fn add_listener(
         &mut self,
         frontend: Frontend,
         spec: &ListenerSpec,
-        access_rules: Vec<AccessRuleRecord>,
+        site: Option<&SiteRecord>,
     ) -> Result<(Uuid, ListenerRecord), EditError> {
         let Frontend { balancer, address, pool } = frontend;
         self.usage.ensure_not_deleting(Kind::Balancer, balancer)?;
@@ -211,7 +211,11 @@ impl<'a, 's> Transaction<'a, 's> {
         self.usage.allocate(Kind::Listener, 1)?;
         self.rename(Kind::Listener, id, "", &record.name).await?;
         record.handling.checks_owners = true;
-        record.handling.access_rules = access_rules;
+        if let Some(site) = site {
+            record.handling.access_rules.clone_from(&site.access_rules);
+            follow_site_policies(&[], &site.policies, &mut record.handling.policies);
+            super::policies::ensure_policies_fit(&record.handling)?;
+        }
         self.require_features(None, &record).await?;
         self.track_listener(id, None, &record);
         Box::pin(self.take_port(address, &record, id)).await?;
@@ -256,6 +260,7 @@ impl<'a, 's> Transaction<'a, 's> {
             &record.tls.certificate_refs(),
         )
         .await?;
+        Box::pin(self.check_bucket(None, &record)).await?;
         self.change_groups(spec, &mut record.groups).await?;
         self.change_hosts(spec, &mut record.hosts)?;
         Box::pin(self.update_hosts(id, &spec.update_hosts, &mut record.hosts)).await?;

@@ -17,7 +17,7 @@ pub(crate) use self::{
     paths::is_canonical_path,
 };
 use super::{
-    LocalResponse, normalize,
+    INDEX_PAGE, LocalResponse, normalize,
     rewrite::is_same_header,
     view::{canonical_host, host_name},
 };
@@ -54,6 +54,23 @@ struct AccessRule {
     exceptions: Vec<String>,
     login: Option<Login>,
     source: AccessRuleRecord,
+}
+
+/// A normalized path, with the forms under which a member could serve it.
+struct Readings<'a> {
+    path: &'a str,
+    forms: Vec<String>,
+    /// The same for the path without the prefix that the route strips.
+    stripped: Option<(&'a str, Vec<String>)>,
+}
+
+impl<'a> Readings<'a> {
+    /// `None` if the path is ambiguous.
+    fn new(path: &'a str, optional_prefix: &str, rewrite: Option<&RewriteRecord>) -> Option<Self> {
+        let stripped = rewrite.and_then(|rewrite| rewrite.strip(path));
+        let stripped = stripped.and_then(|path| Some((path, paths::readings(path, "")?)));
+        Some(Self { path, forms: paths::readings(path, optional_prefix)?, stripped })
+    }
 }
 
 /// An authentication that a request must pass.
@@ -110,20 +127,22 @@ impl AccessRules {
         self.reserved_headers.iter().any(|reserved| is_same_header(name, reserved))
     }
 
-    /// Returns the logins that the request must pass, or the response that refuses it. `rewrite` is that of the
-    /// request's route.
-    pub(crate) fn check(
+    /// See [`Handling::check_access_rules`](super::Handling::check_access_rules). With `serves_index`, a path is
+    /// also covered if the index page below it is.
+    pub(super) fn check(
         &self,
         request: &Request<'_>,
         client: IpAddr,
         rewrite: Option<&RewriteRecord>,
+        serves_index: bool,
     ) -> Result<Vec<Login>, LocalResponse> {
         let host = canonical_host(request.host);
         let target = normalize::normalized(request.target);
         let path = target.split('?').next().unwrap_or_default();
-        let readings = LazyCell::new(|| paths::readings(path, &self.optional_prefix));
-        let stripped = rewrite.and_then(|rewrite| rewrite.strip(path));
-        let stripped = LazyCell::new(|| stripped.and_then(|path| Some((path, paths::readings(path, "")?))));
+        let requested = LazyCell::new(|| Readings::new(path, &self.optional_prefix, rewrite));
+        let index_path =
+            serves_index.then(|| format!("{}/{INDEX_PAGE}", path.strip_suffix('/').unwrap_or(path)));
+        let index = LazyCell::new(|| Readings::new(index_path.as_ref()?, &self.optional_prefix, rewrite));
         let contains_client = |cidrs: &[Cidr]| cidrs.iter().any(|cidr| cidr.contains(client));
         let mut logins = Vec::new();
         for rule in self.rules.iter().filter(|rule| rule.covers_host(host_name(&host))) {
@@ -132,14 +151,8 @@ impl AccessRules {
                 continue;
             }
             if reads_path(source) {
-                let readings = readings.as_ref().ok_or_else(LocalResponse::ambiguous_path)?;
-                let covers_stripped = || {
-                    let covers = |(path, readings): &(&str, Vec<String>)| rule.covers_path(path, readings);
-                    !rule.prefixes.is_empty()
-                        && !rule.is_excepted(path)
-                        && stripped.as_ref().is_some_and(covers)
-                };
-                if !rule.covers_path(path, readings) && !covers_stripped() {
+                let requested = requested.as_ref().ok_or_else(LocalResponse::ambiguous_path)?;
+                if !rule.covers(requested) && !index.as_ref().is_some_and(|index| rule.covers(index)) {
                     continue;
                 }
             }
@@ -206,6 +219,15 @@ impl AccessRule {
             None => host == pattern,
         };
         host.is_empty() || self.source.hosts.is_empty() || self.source.hosts.iter().any(matches)
+    }
+
+    fn covers(&self, readings: &Readings<'_>) -> bool {
+        let covers_stripped = || {
+            !self.prefixes.is_empty()
+                && !self.is_excepted(readings.path)
+                && readings.stripped.as_ref().is_some_and(|(path, forms)| self.covers_path(path, forms))
+        };
+        self.covers_path(readings.path, &readings.forms) || covers_stripped()
     }
 
     fn covers_path(&self, path: &str, readings: &[String]) -> bool {

@@ -36,9 +36,12 @@ pub(crate) struct AcmeRecord {
     /// The challenge type of the last successful order.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) solved_by: Option<Challenge>,
-    /// True while the certificate is self-signed because the CA has not issued one yet.
+    /// True until the CA has issued the first certificate. A self-signed or a borrowed one stands in for it.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_placeholder: bool,
+    /// The placeholder is a copy of the working certificate that this one succeeds on a listener.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) is_borrowed: bool,
     /// When the next order is due: the first one, a retry or a renewal.
     pub(crate) due_unix_ms: u64,
     /// The earliest retry time that the CA allows. User changes do not reset it.
@@ -90,6 +93,20 @@ impl AcmeRecord {
     /// Whether the hosts must be validated by DNS-01.
     pub(crate) fn uses_dns(&self) -> bool {
         self.challenge == Some(Challenge::Dns) || self.hosts.iter().any(|host| host.starts_with('*'))
+    }
+
+    /// Whether clients get a certificate that they cannot trust.
+    pub(crate) fn is_self_signed(&self) -> bool {
+        self.is_placeholder && !self.is_borrowed
+    }
+
+    /// The hosts to order. Let's Encrypt refuses a name together with a wildcard that covers it.
+    pub(crate) fn ordered_hosts(&self) -> Vec<String> {
+        let is_covered = |host: &&String| {
+            let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}"));
+            wildcard.is_some_and(|wildcard| wildcard != **host && self.hosts.contains(&wildcard))
+        };
+        self.hosts.iter().filter(|host| !is_covered(host)).cloned().collect()
     }
 
     /// The domain whose `_acme-challenge` record validates `host`.

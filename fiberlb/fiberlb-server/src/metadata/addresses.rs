@@ -41,6 +41,10 @@ pub(crate) struct AddressPool {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AddressPools {
     pub(crate) pools: BTreeMap<String, AddressPool>,
+    /// The public address or host name that DNS names have instead of an address behind NAT. The empty key stands
+    /// for the addresses of all nodes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) public: BTreeMap<String, String>,
 }
 
 impl Entity for AddressPools {
@@ -192,7 +196,10 @@ mod tests {
 
     #[test]
     fn failover_order_rotates_by_address() {
-        let pools = AddressPools { pools: [("office".to_owned(), pool("10.0.0.1", "10.0.0.9"))].into() };
+        let pools = AddressPools {
+            pools: [("office".to_owned(), pool("10.0.0.1", "10.0.0.9"))].into(),
+            ..AddressPools::default()
+        };
         let order =
             |address: &str| pools.floating(address.parse().unwrap()).map(|floating| floating.nodes.concat());
         assert_eq!(order("10.0.0.1").unwrap(), "abc");
@@ -207,7 +214,10 @@ mod tests {
         let mut shared = pool("10.0.0.1", "10.0.0.9");
         shared.announcement = Announcement::Bgp;
         let floating = |pool: &AddressPool| {
-            let pools = AddressPools { pools: [("office".to_owned(), pool.clone())].into() };
+            let pools = AddressPools {
+                pools: [("office".to_owned(), pool.clone())].into(),
+                ..AddressPools::default()
+            };
             pools.floating("10.0.0.2".parse().unwrap()).unwrap()
         };
         assert!(floating(&shared).is_shared_by("b") && !floating(&shared).is_shared_by("d"));

@@ -51,6 +51,11 @@ pub(crate) struct HandlingRecord {
     /// `None`: the default.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) tunnel_timeout_ms: Option<u64>,
+    /// How long a client may pause once its response has begun. `None`: the client data timeout.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) client_pause_timeout_ms: Option<u64>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) compresses: bool,
 }
 
 impl HandlingRecord {

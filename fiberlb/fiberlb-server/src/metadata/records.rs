@@ -40,6 +40,9 @@ pub(crate) struct BalancerRecord {
     /// A member gave `dns_name`, so it is published only in a zone of the project.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_dns_name_restricted: bool,
+    /// The DNS names that replace the records which they find.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) replacing_dns_names: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) site: Option<SiteRecord>,
     pub(crate) stamp: Stamp,
@@ -54,6 +57,16 @@ impl BalancerRecord {
             Some((self.dns_name.as_str(), self.is_dns_name_restricted)).filter(|(name, _)| !name.is_empty());
         let of_site = self.site.iter().flat_map(|site| &site.dns_names);
         own.into_iter().chain(of_site.map(|entry| (entry.name.as_str(), entry.is_restricted)))
+    }
+
+    /// The addresses that a site has left, and still serves. `None` stands for all addresses.
+    pub(crate) fn previous_addresses(&self) -> &[Option<IpAddr>] {
+        self.site.as_ref().map_or(&[], |site| &site.previous_addresses)
+    }
+
+    /// The specific addresses at which nodes listen for it, including previous ones.
+    pub(crate) fn bound_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.address.into_iter().chain(self.previous_addresses().iter().flatten().copied())
     }
 
     /// The address that clients connect to.
@@ -161,6 +174,9 @@ pub(crate) struct PoolRecord {
     pub(crate) fail_closed: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) close_on_down: bool,
+    /// The bucket that serves the pool's requests instead of its members.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) bucket: Option<String>,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Annotations::is_empty")]
     pub(crate) notes: Annotations,
@@ -455,6 +471,7 @@ mod tests {
             hosts: Vec::new(),
             fail_closed: false,
             close_on_down: false,
+            bucket: None,
         };
         let value = metadata_store::encode(&pool).unwrap();
         assert_eq!(metadata_store::decode::<PoolRecord>("/x", &value).unwrap(), pool);
@@ -463,6 +480,7 @@ mod tests {
             r#"{"kind":"Pool","schema":1,"record":{"balancer":"00000000-0000-0000-0000-000000000000","name":"web","description":"","is_enabled":true,"protocol":"http","algorithm":"source_ip_port","monitor":{"interval_ms":5000,"timeout_ms":2000,"rise":2,"fall":3,"check":"tcp","id":"00000000-0000-0000-0000-000000000000","is_enabled":true},"stamp":{"created_unix_ms":1,"updated_unix_ms":2,"updated_by":"ada"}}}"#
         );
         let balancer = BalancerRecord {
+            replacing_dns_names: BTreeSet::new(),
             dns_name: String::new(),
             is_dns_name_restricted: false,
             site: None,

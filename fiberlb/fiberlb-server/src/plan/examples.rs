@@ -17,6 +17,7 @@ pub(crate) fn balancer() -> BalancerRecord {
     BalancerRecord {
         dns_name: String::new(),
         is_dns_name_restricted: false,
+        replacing_dns_names: std::collections::BTreeSet::new(),
         site: None,
         vip: None,
         name: "web".to_owned(),
@@ -68,6 +69,7 @@ pub(crate) fn pool(balancer: Uuid) -> PoolRecord {
         hosts: Vec::new(),
         fail_closed: false,
         close_on_down: false,
+        bucket: None,
     }
 }
 

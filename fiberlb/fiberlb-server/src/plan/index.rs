@@ -19,6 +19,10 @@ pub(crate) enum Property {
     Presents(Uuid),
     /// A listener or pool verifies its peers with this CA bundle or CRL.
     Trusts(Uuid),
+    /// A load balancer has managed DNS names.
+    HasDnsNames,
+    /// A site still serves an address that it has left.
+    HasMoved,
     /// A listener serves metrics.
     ServesMetrics,
     /// A certificate has an order whose challenges listeners answer.
@@ -72,6 +76,10 @@ impl Index {
 
 fn properties(state: &DesiredState, id: Uuid) -> BTreeSet<Property> {
     let mut properties = state.pools.get(&id).map(|pool| pool_properties(pool)).unwrap_or_default();
+    if let Some(balancer) = state.balancers.get(&id) {
+        properties.extend(balancer.dns_names().next().map(|_| Property::HasDnsNames));
+        properties.extend(balancer.previous_addresses().first().map(|_| Property::HasMoved));
+    }
     if let Some(listener) = state.listeners.get(&id) {
         properties.insert(Property::RefersTo(listener.balancer));
         properties.extend(listener.pools().into_iter().map(Property::RefersTo));

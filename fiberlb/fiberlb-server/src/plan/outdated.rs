@@ -67,18 +67,7 @@ fn listener_error(id: Uuid, record: &ListenerRecord, desired: &DesiredState) -> 
 
 /// Returns placeholders for the pool's members whose records this version cannot read.
 pub(super) fn members(pool: Uuid, unread: &UnreadableRecords) -> Vec<Arc<Member<Target>>> {
-    let member = |(address, id): (_, Uuid)| {
-        let target = Target {
-            address,
-            check_address: address,
-            host: None,
-            interface: None,
-            is_http2: false,
-            proxy: None,
-            tls: None,
-        };
-        Arc::new(Member::new(id.as_u128(), target))
-    };
+    let member = |(address, id): (_, Uuid)| Arc::new(Member::new(id.as_u128(), Target::plain(address)));
     unread.members(pool).map(member).collect()
 }
 

@@ -1,11 +1,16 @@
 //! Builds pools from their records. Pure.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use fiberlb_balance::{Algorithm, Member, MemberSlot, Monitor, Rules};
 use uuid::Uuid;
 
-use super::{Check, CheckRequest, CheckTransport, Plan, Pool, Target, outdated};
+use super::{Bucket, Check, CheckRequest, CheckTransport, Plan, Pool, Target, outdated};
 use crate::{
     desired_state::DesiredPool,
     metadata::{
@@ -39,6 +44,21 @@ impl Plan {
         if let Some(unchanged) = previous.filter(is_same) {
             return Some(Arc::clone(unchanged));
         }
+        if let Some(name) = &record.bucket {
+            let project = self.source.project_of(record.balancer).to_owned();
+            let bucket = Bucket { project, name: name.clone(), storage: self.storage.clone() };
+            return Some(Arc::new(Pool {
+                id,
+                check: None,
+                members: bucket_members(id, bucket, record.is_enabled),
+                persistence: None,
+                tls,
+                outdated,
+                source: Arc::clone(source),
+                blocked: BTreeMap::new(),
+                tenant,
+            }));
+        }
         let mut blocked = BTreeMap::new();
         let slots = source.members.iter().map(|(address, member)| {
             let target = Target {
@@ -49,6 +69,7 @@ impl Plan {
                 is_http2: record.uses_http2(),
                 proxy: record.proxy,
                 tls: tls.as_ref().map(|tls| Arc::new(MemberTls::new(tls, member, address.ip()))),
+                bucket: None,
             };
             let id = member.id.as_u128();
             let block = tenant.block_reason(member, &target, record.protocol);
@@ -86,6 +107,15 @@ impl Plan {
             tenant,
         }))
     }
+}
+
+/// A bucket is its pool's only member, and has the pool's ID.
+fn bucket_members(pool: Uuid, bucket: Bucket, is_enabled: bool) -> Arc<fiberlb_balance::Pool<Target>> {
+    let no_address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
+    let target = Target { bucket: Some(Arc::new(bucket)), ..Target::plain(no_address) };
+    let member = Arc::new(Member::new(pool.as_u128(), target));
+    let slot = MemberSlot { member, weight: 1, is_backup: false, is_enabled };
+    Arc::new(fiberlb_balance::Pool::new(Rules::default(), [slot]))
 }
 
 fn balancing_rules(record: &PoolRecord) -> Rules {

@@ -2,11 +2,15 @@
 //!
 //! The order of precedence is exact name, wildcard, default listener. A request for an exact name costs one
 //! hash lookup.
+//!
+//! The kernel gives a connection to the socket of its specific address, if there is one. That address's router
+//! therefore also selects the listeners on all addresses, after its own at each step.
 
 use std::{
     borrow::Cow,
     collections::{BTreeSet, HashMap},
-    net::SocketAddr,
+    iter,
+    net::{Ipv6Addr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
@@ -33,6 +37,8 @@ pub(crate) struct HostRouter {
     http_challenges: HashMap<String, Uuid>,
     default: Option<Uuid>,
     filter: Option<OwnerFilter>,
+    /// The router of the same port on all addresses.
+    fallback: Option<Arc<HostRouter>>,
     /// Whether a connection's first bytes must be read to choose its listener.
     pub(crate) inspects: bool,
     pub(crate) has_plaintext_sites: bool,
@@ -53,22 +59,41 @@ impl HostRouter {
         if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
             name.to_mut().make_ascii_lowercase();
         }
-        if let Some(listener) = self.sites.find(&name) {
+        let exact = self.chain().find_map(|router| router.sites.find_exact(&name));
+        if let Some(listener) =
+            exact.or_else(|| self.chain().find_map(|router| router.sites.find_wildcard(&name)))
+        {
             return Some(listener);
         }
+        let router = self.chain().find(|router| router.default.is_some())?;
         let allows =
             |filter: &OwnerFilter| filter.names.may_serve(&filter.project, &name, filter.checks_owners);
-        self.default.filter(|_| self.filter.as_ref().is_none_or(allows))
+        router.default.filter(|_| router.filter.as_ref().is_none_or(allows))
+    }
+
+    /// This router, and then its fallback.
+    fn chain(&self) -> impl Iterator<Item = &Self> {
+        iter::once(self).chain(self.fallback.as_deref())
+    }
+
+    /// The default listener on all addresses, if this address has none of its own.
+    pub(crate) fn inherited_default(&self) -> Option<Uuid> {
+        self.fallback.as_ref().filter(|_| self.default.is_none())?.default
+    }
+
+    /// Whether a listener of the same port on all addresses is reached here too.
+    pub(crate) fn passes_on(&self, has_host_names: bool) -> bool {
+        self.fallback.is_some() && (has_host_names || self.default.is_none())
     }
 
     /// The listener for a CA's validation request.
     pub(crate) fn select_challenge(&self, host: &str) -> Option<Uuid> {
-        self.challenges.get(host).copied().or_else(|| self.select(host))
+        self.chain().find_map(|router| router.challenges.get(host)).copied().or_else(|| self.select(host))
     }
 
     /// The listener that answers a pending HTTP-01 challenge for a `Host` header.
     pub(crate) fn select_http_challenge(&self, host: &str) -> Option<Uuid> {
-        self.http_challenges.get(host_name(host)).copied()
+        self.chain().find_map(|router| router.http_challenges.get(host_name(host))).copied()
     }
 }
 
@@ -86,26 +111,57 @@ impl Plan {
             self.listeners.entry(*address).or_insert_with(placeholder);
         }
         let responders = self.challenged_orders().flat_map(|order| &order.listeners);
-        let responders = responders.filter_map(|id| Some((self.served.get(id)?.0, *id))).collect();
+        let mut sockets = BTreeSet::new();
+        for (address, listener) in responders.filter_map(|id| self.served.get(id)) {
+            let addresses = listener.previous_addresses.iter().chain([address]);
+            sockets.extend(addresses.map(|address| (*address, listener.id)));
+        }
         self.routers.clear();
-        for (address, default) in &self.listeners {
-            if let Some(mut router) = self.router(*address, default) {
-                self.add_challenges(&mut router, *address, &responders);
-                self.routers.insert(*address, Arc::new(router));
+        // The routers of specific addresses refer to those of all addresses.
+        for is_unspecified in [true, false] {
+            for (address, default) in
+                self.listeners.iter().filter(|(at, _)| at.ip().is_unspecified() == is_unspecified)
+            {
+                if let Some(mut router) = self.router(*address, default) {
+                    self.add_challenges(&mut router, *address, &sockets);
+                    self.routers.insert(*address, Arc::new(router));
+                }
             }
         }
+    }
+
+    /// The router for the listeners on all addresses that the socket of a specific address would hide.
+    fn fallback(&self, address: SocketAddr, default: &Listener) -> Option<Arc<HostRouter>> {
+        let ip = address.ip();
+        let all = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), address.port());
+        let is_private = prismnet_proto::hosts::alias_interface(ip).is_some();
+        if ip.is_unspecified() || is_private {
+            return None;
+        }
+        // A default listener has its virtual IP to itself, and shares a node's address only with sites.
+        if !default.is_placeholder()
+            && (self.addresses.contains_key(&ip) || !self.site_names.contains_key(&all))
+        {
+            return None;
+        }
+        let only_default =
+            || Some(HostRouter { default: Some(self.default_at(all)?.id), ..HostRouter::default() });
+        self.routers.get(&all).cloned().or_else(|| only_default().map(Arc::new))
     }
 
     /// `None` if the default listener gets all traffic.
     fn router(&self, address: SocketAddr, default: &Listener) -> Option<HostRouter> {
         let filter = self.owner_filter(address, default);
         let sites = self.site_names.get(&address);
-        (sites.is_some() || filter.is_some()).then(|| HostRouter {
+        let fallback = self.fallback(address, default);
+        (sites.is_some() || filter.is_some() || fallback.is_some()).then(|| HostRouter {
             sites: sites.cloned().unwrap_or_default(),
             default: (!default.is_placeholder()).then_some(default.id),
-            inspects: sites.is_some() || default.is_tcp,
-            has_plaintext_sites: sites.is_some_and(SiteNames::has_plaintext),
+            inspects: sites.is_some() || fallback.is_some() || default.is_tcp,
+            has_plaintext_sites: sites.is_some_and(SiteNames::has_plaintext)
+                || fallback.as_ref().is_some_and(|fallback| fallback.has_plaintext_sites),
             filter,
+            fallback,
             ..HostRouter::default()
         })
     }

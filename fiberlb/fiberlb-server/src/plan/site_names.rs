@@ -21,9 +21,14 @@ pub(super) struct SiteNames {
 }
 
 impl SiteNames {
-    /// The listener for a normalized name.
-    pub(super) fn find(&self, name: &str) -> Option<Uuid> {
-        self.exact.get(name).or_else(|| self.wildcards.get(parent(name))).copied()
+    /// The listener that has a normalized name itself.
+    pub(super) fn find_exact(&self, name: &str) -> Option<Uuid> {
+        self.exact.get(name).copied()
+    }
+
+    /// The listener whose wildcard covers a normalized name.
+    pub(super) fn find_wildcard(&self, name: &str) -> Option<Uuid> {
+        self.wildcards.get(parent(name)).copied()
     }
 
     pub(super) fn is_empty(&self) -> bool {

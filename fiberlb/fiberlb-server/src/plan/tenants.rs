@@ -92,8 +92,9 @@ impl Tenant {
 pub(super) fn next(previous: &Tenants, desired: &DesiredState) -> Tenants {
     let mut addresses_by_project = BTreeMap::<&str, BTreeSet<IpAddr>>::new();
     for (id, balancer) in &desired.balancers {
-        let address = balancer.address.filter(|address| desired.address_pools.containing(*address).is_some());
-        addresses_by_project.entry(desired.project_of(*id)).or_default().extend(address);
+        let addresses =
+            balancer.bound_addresses().filter(|address| desired.address_pools.containing(*address).is_some());
+        addresses_by_project.entry(desired.project_of(*id)).or_default().extend(addresses);
     }
     let all_addresses: BTreeSet<IpAddr> = addresses_by_project.values().flatten().copied().collect();
     let nodes = desired.isolation.node_addresses.values().flatten().copied();

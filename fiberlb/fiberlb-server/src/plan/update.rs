@@ -83,7 +83,7 @@ impl Plan {
             let project = state.project_of(id);
             previous.index.balancers.count(project) == 0
                 || self.index.balancers.count(project) == 0
-                || balancer.address.is_some_and(|address| state.address_pools.containing(address).is_some())
+                || balancer.bound_addresses().any(|address| state.address_pools.containing(address).is_some())
         };
         if old.isolation == new.isolation
             && old.address_pools == new.address_pools
@@ -91,11 +91,9 @@ impl Plan {
         {
             return Ids::new();
         }
-        let floating = |balancer: &BalancerRecord| {
-            let address = balancer.address.filter(|_address| balancer.is_enabled)?;
-            Some((address, new.address_pools.floating(address)?))
-        };
-        self.addresses = new.balancers.values().filter_map(floating).collect();
+        let enabled = new.balancers.values().filter(|balancer| balancer.is_enabled);
+        let floating = |address| Some((address, new.address_pools.floating(address)?));
+        self.addresses = enabled.flat_map(BalancerRecord::bound_addresses).filter_map(floating).collect();
         self.tenants = Arc::new(tenants::next(&previous.tenants, new));
         let updated =
             self.tenants.iter().filter(|(project, tenant)| previous.tenants.get(*project) != Some(tenant));
@@ -140,10 +138,14 @@ impl Plan {
             let old = previous.served.get(&id);
             let new = self.build_listener(id, challenges.get(&id));
             if let Some(((address, listener), record)) = old.zip(previous.source.listeners.get(&id)) {
-                self.set_listener(*address, listener, record, false);
+                for address in listener.previous_addresses.iter().chain([address]) {
+                    self.set_listener(*address, listener, record, false);
+                }
             }
             if let Some(((address, listener), record)) = new.as_ref().zip(source.listeners.get(&id)) {
-                self.set_listener(*address, listener, record, true);
+                for address in listener.previous_addresses.iter().chain([address]) {
+                    self.set_listener(*address, listener, record, true);
+                }
             }
             set_entry(&mut self.served, id, new);
         }
@@ -182,31 +184,39 @@ impl Plan {
     ) -> Option<(SocketAddr, Arc<Listener>)> {
         let record = self.source.listeners.get(&id).filter(|record| record.is_enabled)?;
         let balancer = self.source.balancers.get(&record.balancer).filter(|balancer| balancer.is_enabled)?;
-        let ip = balancer.address.unwrap_or(IpAddr::V6(Ipv6Addr::UNSPECIFIED));
-        let address = SocketAddr::new(ip, record.port);
-        let existing = self.served.get(&id).filter(|(old_address, _)| *old_address == address);
-        let existing = existing.map(|(_, listener)| listener);
+        let socket =
+            |ip: &Option<IpAddr>| SocketAddr::new(ip.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), record.port);
+        let address = socket(&balancer.address);
+        let previous_addresses =
+            balancer.previous_addresses().iter().filter(|_| !record.handling.host_names.is_empty());
+        let existing = self.served.get(&id).map(|(_, listener)| listener);
+        // A Prometheus listener has an internal pool with the same id.
+        let pool = self.pools.get(&record.pool.unwrap_or(id)).cloned();
         let existing_tls = existing.and_then(|existing| existing.tls.as_ref());
         let build_tls = |served| Tls::next(existing_tls, id, served, &self.certificates, &self.vault);
         let existing_handling = existing.map(|existing| &existing.handling);
         let mut handling = Handling::from_record(existing_handling, &record.handling, &self.pools);
         handling.challenges = challenges.cloned();
+        handling.serves_bucket = pool.iter().chain(&handling.pools).any(|pool| pool.has_bucket());
         handling.https_listener = redirects::https_listener(self, record);
         let listener = Listener {
             id,
             tenant: self.tenant_of(record.balancer),
             connections_max: record.connections_max,
             client_data_timeout: Duration::from_millis(record.client_data_timeout_ms),
+            client_pause_timeout: Duration::from_millis(
+                record.handling.client_pause_timeout_ms.unwrap_or(record.client_data_timeout_ms),
+            ),
             member_connect_timeout: Duration::from_millis(record.member_connect_timeout_ms),
             member_data_timeout: Duration::from_millis(record.member_data_timeout_ms),
             tunnel_timeout: Duration::from_millis(record.tunnel_timeout_ms()),
-            // A Prometheus listener has an internal pool with the same id.
-            pool: self.pools.get(&record.pool.unwrap_or(id)).cloned(),
+            pool,
             tls: record.certificates.as_ref().map(build_tls),
             handling,
             is_tcp: record.protocol == ListenerProtocol::Tcp,
             proxies: record.proxies.clone(),
             kernel_path: record.kernel_path,
+            previous_addresses: previous_addresses.map(socket).collect(),
         };
         let unchanged = existing.filter(|existing| ***existing == listener);
         Some((address, unchanged.cloned().unwrap_or_else(|| Arc::new(listener))))

@@ -32,6 +32,7 @@ use self::connection_auth::ConnectionAuth;
 use self::{login::PendingLogins, routing::LocalReply};
 use super::{
     WorkerContext,
+    compression::Acceptance,
     connection_limit::ConnectionPermit,
     exchange::{Download, Exchange, Outcome, WaitState},
     failure::Failure,
@@ -108,6 +109,8 @@ struct PendingRequest {
     grant: Option<Box<Grant>>,
     session: Session,
     summary: RequestSummary,
+    /// `None` if the listener does not compress.
+    acceptance: Option<Acceptance>,
     is_head: bool,
     is_idempotent: bool,
     /// The method is safe, so the request may be retried while the first member is still processing it. A
@@ -282,6 +285,9 @@ impl Client {
         {
             return next;
         }
+        if pending.upstream.is_none() && pending.next_member.is_none() {
+            Box::pin(self.wait_for_first_check(&mut pending)).await;
+        }
         loop {
             let mut upstream = match self.send(&mut pending).await {
                 Ok(upstream) => upstream,
@@ -301,6 +307,7 @@ impl Client {
                 session: pending.session,
                 pool_member: &upstream.member,
                 summary: pending.summary,
+                acceptance: pending.acceptance,
                 expects_continue: &mut pending.expects_continue,
                 response_timeout: pending
                     .unanswered
@@ -497,6 +504,7 @@ impl Client {
 impl PendingRequest {
     fn new(route: Rc<Route>, request: &Request<'_>) -> Self {
         Self {
+            acceptance: route.listener.handling.compresses.then(|| Acceptance::of(request)),
             route,
             local_reply: None,
             logins: None,

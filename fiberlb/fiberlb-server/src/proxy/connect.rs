@@ -2,14 +2,14 @@
 //!
 //! A connection that starts with a PROXY header identifies one client, so it is never shared with others.
 
-use std::{io, net::SocketAddr, rc::Rc};
+use std::{io, net::SocketAddr, rc::Rc, sync::Arc};
 
 use fiberlb_balance::Member;
 use tokio::{io::AsyncWriteExt as _, net::TcpStream};
 
-use super::{WorkerContext, buffer::BufferPool, transport::Transport};
+use super::{WorkerContext, bucket::BucketStream, buffer::BufferPool, transport::Transport};
 use crate::{
-    plan::Target,
+    plan::{Bucket, Target},
     proxy_protocol::{self, AddressPair},
     tls::describe_tls_error,
 };
@@ -22,6 +22,9 @@ impl WorkerContext {
         client: SocketAddr,
         is_idempotent: bool,
     ) -> Option<Transport> {
+        if let Some(bucket) = &member.target.bucket {
+            return Some(self.open_bucket(bucket));
+        }
         let exclusive_client = exclusive_client(&member.target, client);
         if member.target.is_http2 {
             return self
@@ -39,12 +42,19 @@ impl WorkerContext {
         member: &Member<Target>,
         addresses: AddressPair,
     ) -> io::Result<Transport> {
+        if let Some(bucket) = &member.target.bucket {
+            return Ok(self.open_bucket(bucket));
+        }
         if member.target.is_http2 {
             let stream = self.http2_pool.connect(member, addresses, &self.buffers).await?;
             return Ok(Transport::from_http2(stream, &self.buffers));
         }
         let stream = dial(&member.target, addresses).await?;
         establish_transport(stream, &member.target, &self.buffers).await
+    }
+
+    fn open_bucket(&self, bucket: &Arc<Bucket>) -> Transport {
+        Transport::from_http2(BucketStream::new(bucket, &self.objects), &self.buffers)
     }
 
     /// Returns an idle connection to the pool.

@@ -16,6 +16,7 @@ use fiberlb_http::{Body, Fault, Framing, RequestSummary, ResponseHead, repair_re
 use tokio::time::Instant;
 
 use super::{
+    compression::{Acceptance, Compressor},
     failure::Failure,
     frontend::{Frontend, Route},
     minimum_rate::MinimumRate,
@@ -50,6 +51,8 @@ pub(super) struct Exchange<'a> {
     /// The pool member at the other end of `member`.
     pub(super) pool_member: &'a Member<Target>,
     pub(super) summary: RequestSummary,
+    /// `None` if the listener does not compress.
+    pub(super) acceptance: Option<Acceptance>,
     /// The client waits for `100 Continue` before it sends the body.
     pub(super) expects_continue: &'a mut bool,
     /// The member's inactivity timeout until its response starts.
@@ -123,6 +126,7 @@ pub(super) struct Download {
     /// Server-sent events, whose clients leave by closing the connection.
     is_event_stream: bool,
     closes_on_down: bool,
+    compressor: Option<Box<Compressor>>,
 }
 
 impl Download {
@@ -154,7 +158,14 @@ impl Download {
     /// Parses received body data. Returns the number of bytes consumed, and the bytes to forward if they had
     /// to be transcoded.
     fn parse_body(&mut self, body: &mut Body, received: &[u8]) -> Result<(usize, Option<Vec<u8>>), Failure> {
-        let checkpoint = body.clone();
+        let mut checkpoint = body.clone();
+        if let Some(compressor) = &mut self.compressor {
+            self.keeps_member &= checkpoint.take(received).is_ok();
+            let mut data = Vec::with_capacity(received.len());
+            let bytes = body.transcode(received, false, &mut data).map_err(Failure::InvalidResponse)?;
+            let output = compressor.encode(&data, body.is_complete()).map_err(Failure::ResourceExhausted)?;
+            return Ok((bytes, Some(output)));
+        }
         if !self.dechunks
             && let Ok(bytes) = body.take(received)
         {
@@ -296,7 +307,11 @@ impl Exchange<'_> {
                 return Poll::Pending;
             }
             if ready!(self.member.poll_fill(cx)).map_err(Failure::from_member_error)? == 0 {
-                return Poll::Ready(self.handle_member_eof());
+                self.handle_member_eof()?;
+                if self.end_compressed_body()? {
+                    continue;
+                }
+                return Poll::Ready(Ok(()));
             }
             self.download.has_started = true;
             self.process_response()?;
@@ -307,6 +322,15 @@ impl Exchange<'_> {
     fn handle_member_eof(&self) -> Result<(), Failure> {
         let is_complete = self.download.body.as_ref().is_some_and(Body::may_end_here);
         if is_complete { Ok(()) } else { Err(Failure::MemberGone(io::ErrorKind::UnexpectedEof.into())) }
+    }
+
+    /// Completes a compressed body whose original has ended with its connection. Returns false for other bodies.
+    fn end_compressed_body(&mut self) -> Result<bool, Failure> {
+        let Some(mut compressor) = self.download.compressor.take() else { return Ok(false) };
+        let output = compressor.encode(&[], true).map_err(Failure::ResourceExhausted)?;
+        self.download.body = Some(Body::new(Framing::Length(0)));
+        self.client.write(&mut [IoSlice::new(&output)]).map_err(Failure::from_client_error)?;
+        Ok(true)
     }
 
     /// Processes the data received from the member.
@@ -337,6 +361,11 @@ impl Exchange<'_> {
         let after_head = &received[response.head_bytes..];
         self.download.dechunks = response.needs_dechunking();
         self.download.keeps_member = response.keeps_member && !self.download.is_repaired;
+        let mut encoding_headers = String::new();
+        if let Some(acceptance) = self.acceptance.filter(|_| !response.is_interim()) {
+            self.download.compressor =
+                acceptance.negotiate(&mut response, self.rewrite, &mut encoding_headers);
+        }
         let (body_bytes, transcoded) = self.download.parse_body(&mut body, after_head)?;
         response.keeps_client &= self.upload.is_received() && !self.frontend.is_closed();
 
@@ -354,6 +383,7 @@ impl Exchange<'_> {
                 self.route.response_headers(self.session, self.pool_member.id, &response) + self.set_cookies
             }
         };
+        extra_headers.push_str(&encoding_headers);
         if let Some(rewrite) = self.rewrite {
             rewrite.response_head(&mut response, &mut extra_headers);
         }
@@ -447,7 +477,12 @@ impl Exchange<'_> {
     /// Returns the side that times out first without further progress, and its deadline.
     fn next_deadline(&self, last_progress_at: Instant) -> (Side, Instant) {
         let listener = &self.route.listener;
-        let client_deadline = last_progress_at + listener.client_data_timeout;
+        let is_uploading = self.waits.upload == Some(Side::Client) && !self.upload.is_stream();
+        let client_timeout = match self.download.is_head_forwarded() && !is_uploading {
+            true => listener.client_pause_timeout,
+            false => listener.client_data_timeout,
+        };
+        let client_deadline = last_progress_at + client_timeout;
         let rate_deadline = self.waits.minimum_rate.deadline(listener.client_data_timeout);
         let client = (
             Side::Client,

@@ -48,6 +48,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use fiberlb_http::HEAD_BYTES_MAX;
 use h2::{Reason, client, server};
 use tokio::io::ReadBuf;
@@ -59,10 +60,14 @@ pub(super) use self::{
 
 /// Concurrent streams per connection. Most servers allow about this many, and browsers expect it.
 const STREAMS_MAX: u32 = 128;
-/// The receive window of one client stream.
+/// The first receive window of one client stream.
 const STREAM_WINDOW_BYTES: u32 = 256 << 10;
-/// The receive window of a client connection.
+/// The first receive window of a client connection.
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
+/// The windows of a client that has uploaded more than a stream's first window. `h2` reopens a window when half of
+/// it is used, so these sustain about 10 MB/s at a round trip of 100 ms.
+const UPLOAD_STREAM_WINDOW_BYTES: u32 = 2 << 20;
+const UPLOAD_CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 /// The receive window of one member stream.
 const RESPONSE_WINDOW_BYTES: u32 = 128 << 10;
 /// The stream limit assumed until a member's SETTINGS arrive. Few servers allow fewer (RFC 9113 §6.5.2).
@@ -120,6 +125,20 @@ pub(super) fn server_builder() -> server::Builder {
         .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
         .enable_connect_protocol();
     builder
+}
+
+/// Enlarges a client's windows once it has uploaded enough. Returns whether it has.
+pub(super) fn grow_windows(
+    connection: &mut server::Connection<Http2Transport, Bytes>,
+    budget: &Budget,
+) -> bool {
+    // This fails while the client has not acknowledged the first settings.
+    let has_grown = budget.received_bytes() > u64::from(STREAM_WINDOW_BYTES)
+        && connection.set_initial_window_size(UPLOAD_STREAM_WINDOW_BYTES).is_ok();
+    if has_grown {
+        connection.set_target_window_size(UPLOAD_CONNECTION_WINDOW_BYTES);
+    }
+    has_grown
 }
 
 /// The `h2` settings for member connections. Many clients share one, so no single client may be able to close

@@ -3,7 +3,7 @@
 //! The TLS server name or the first `Host` is read with `MSG_PEEK`. The listener then gets an untouched
 //! socket, and applies its own TLS settings, session tickets and limits as on an exclusive port.
 
-use std::{future::poll_fn, io, net::SocketAddr, os::fd::AsRawFd as _, rc::Rc, time::Duration};
+use std::{future::poll_fn, io, net::SocketAddr, os::fd::AsRawFd as _, rc::Rc, sync::Arc, time::Duration};
 
 use fiberlb_http::{HEAD_BYTES_MAX, Request};
 use nix::sys::socket::{MsgFlags, recv};
@@ -14,7 +14,12 @@ use super::{
     ConnectionGuard, WorkerContext, check_access, connection_limit::ConnectionPermit,
     handshakes::HANDSHAKE_TIMEOUT, serve_connection, timer::Timer,
 };
-use crate::{handling::CHALLENGE_PATH, plan::HTTP_PORT, proxy_protocol, tls::is_acme_validation};
+use crate::{
+    handling::CHALLENGE_PATH,
+    plan::{HTTP_PORT, HostRouter},
+    proxy_protocol,
+    tls::is_acme_validation,
+};
 
 /// How long a TCP listener waits for a client whose protocol lets the server speak first.
 const SERVER_FIRST_DELAY: Duration = Duration::from_secs(3);
@@ -49,8 +54,13 @@ pub(crate) async fn route_connection(
     worker: Rc<WorkerContext>,
 ) {
     default_guard.register_waker().await;
-    let Some(protocol) = inspect(&stream, &default_guard, &worker).await else { return };
-    let Some(guard) = select_listener(&protocol, default_guard, &worker) else {
+    let port = default_guard;
+    let inherited =
+        port.frontend().router().as_ref().and_then(|router| worker.frontend(router.inherited_default()?));
+    let inherited = inherited.map(|frontend| frontend.register_connection());
+    let Some(protocol) = inspect(&stream, inherited.as_ref().unwrap_or(&port), &worker).await else { return };
+    let router = port.frontend().router().clone();
+    let Some(guard) = select_listener(&protocol, router, inherited.unwrap_or(port), &worker) else {
         if matches!(protocol, DetectedProtocol::Tls { .. }) {
             // With unread data, closing would reset the connection before the client has the alert.
             drop(stream.try_read(&mut worker.peek_buffer.borrow_mut()));
@@ -68,10 +78,10 @@ pub(crate) async fn route_connection(
 
 fn select_listener(
     protocol: &DetectedProtocol,
+    router: Option<Arc<HostRouter>>,
     default_guard: ConnectionGuard,
     worker: &WorkerContext,
 ) -> Option<ConnectionGuard> {
-    let router = default_guard.frontend().router().clone();
     let Some(router) = router else { return Some(default_guard) };
     let is_tcp = default_guard.frontend().route().listener.is_tcp;
     let listener = match protocol {

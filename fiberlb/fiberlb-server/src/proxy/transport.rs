@@ -51,7 +51,7 @@ impl Transport {
         Self::from_stream(Stream::Plain(stream), buffers)
     }
 
-    /// Wraps one stream of an HTTP/2 connection.
+    /// Wraps one stream of an HTTP/2 connection, or another adapter that carries one request.
     pub(super) fn from_http2(stream: impl StreamAdapter + 'static, buffers: &Rc<BufferPool>) -> Self {
         Self::from_stream(Stream::Http2(Box::new(stream)), buffers)
     }

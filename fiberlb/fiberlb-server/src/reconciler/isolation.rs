@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
 use metadata_store::{Commit, MetadataStore as _, Version, Write, encode};
+use parking_lot::Mutex;
 use photon_addresses::dns::Hosts;
 use photon_runtime::{BoxError, Condition, Context, errors::chain, next_tick};
 use prismnet_proto::v1::MemberQuery;
@@ -26,10 +27,17 @@ use crate::{
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 const WRITES_MAX: usize = 500;
 
+/// The host names by project, with the value that they were collected from.
+type HostsCache = Mutex<Option<(Arc<HostNames>, Arc<Hosts>)>>;
+
 impl Reconciler {
     pub(super) fn start_isolation(&self, context: &Context) {
         let reconciler = self.clone();
-        self.editor.cloud.dns.spawn_hosts(context, move || reconciler.clone().hosts_in_use());
+        let cache = Arc::<HostsCache>::default();
+        self.editor
+            .cloud
+            .dns
+            .spawn_shared_hosts(context, move || reconciler.clone().hosts_in_use(Arc::clone(&cache)));
         let reconciler = self.clone();
         let condition = context.health.notice("host names");
         let draining = context.shutdown.draining();
@@ -47,8 +55,12 @@ impl Reconciler {
         (plan.version > Version::ABSENT && is_leader).then_some(plan)
     }
 
-    async fn hosts_in_use(self) -> Option<Hosts> {
-        Some(self.leading_plan().await?.host_names.by_project())
+    async fn hosts_in_use(self, cache: Arc<HostsCache>) -> Option<Arc<Hosts>> {
+        let names = Arc::clone(&self.leading_plan().await?.host_names);
+        let mut cache = cache.lock();
+        cache.take_if(|(source, _)| !Arc::ptr_eq(source, &names));
+        let (_, hosts) = cache.get_or_insert_with(|| (Arc::clone(&names), Arc::new(names.by_project())));
+        Some(Arc::clone(hosts))
     }
 
     async fn follow_grants(&self, condition: &Condition) {

@@ -67,6 +67,12 @@ pub(super) fn handling(
             Some(timeout_ms) => Some(in_range("timeout_tunnel_ms", timeout_ms, TIMEOUT_MS)?),
             None => current.tunnel_timeout_ms,
         },
+        client_pause_timeout_ms: match spec.timeout_client_pause_ms {
+            Some(0) => None,
+            Some(timeout_ms) => Some(in_range("timeout_client_pause_ms", timeout_ms, TIMEOUT_MS)?),
+            None => current.client_pause_timeout_ms,
+        },
+        compresses: spec.compression.unwrap_or(current.compresses),
         rewrite: super::rewrite::rewrite(spec.rewrite.as_ref(), spec.clear_rewrite, current.rewrite)?,
         access_log: spec.access_log.unwrap_or(current.access_log),
         abort_on_close: spec.abort_on_close.unwrap_or(current.abort_on_close),
@@ -114,6 +120,8 @@ fn reject_http_settings(spec: &ListenerSpec) -> Result<(), InvalidField> {
         ("abort_on_close", spec.abort_on_close()),
         ("request_body_limit", spec.request_body_limit() > 0),
         ("timeout_tunnel_ms", spec.timeout_tunnel_ms.is_some()),
+        ("timeout_client_pause_ms", spec.timeout_client_pause_ms() > 0),
+        ("compression", spec.compression()),
         ("replace_forwarded_headers", spec.replace_forwarded_headers()),
     ] {
         if is_set {

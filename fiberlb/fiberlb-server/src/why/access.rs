@@ -120,7 +120,8 @@ pub(super) fn route(site: &Site<'_>, listener: &Listener, url: &Url, client: IpA
         }
     };
     let rewrite = rewrite.as_deref();
-    let logins = handling.access_rules.as_ref().map(|rules| rules.check(&request, client, rewrite));
+    let logins =
+        handling.access_rules.as_ref().map(|_| handling.check_access_rules(&request, client, rewrite));
     match logins.transpose() {
         Ok(logins) => {
             let logins = logins.unwrap_or_default();
@@ -195,9 +196,9 @@ fn refusing_rule(
             rewrite: site.record.handling.rewrite.clone(),
             ..HandlingRecord::default()
         };
-        let rules = Handling::from_record(None, &record, &site.plan.pools).access_rules;
-        rules.and_then(|rules| rules.check(request, client, rewrite).err())
-            == Some(LocalResponse::forbidden())
+        let mut handling = Handling::from_record(None, &record, &site.plan.pools);
+        handling.serves_bucket = site.plan.pools.values().any(|pool| pool.has_bucket());
+        handling.check_access_rules(request, client, rewrite).err() == Some(LocalResponse::forbidden())
     };
     let rule = site.record.handling.access_rules.iter().find(refuses)?;
     let step = Layer::AccessRule.broken(format!("access rule {} refuses {client}", rule.name));

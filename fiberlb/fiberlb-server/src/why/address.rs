@@ -10,7 +10,7 @@ use super::{
     site::Site,
     step::{Layer, Outcome, Step, list},
 };
-use crate::{metadata::records::NodeRecord, status::NodeRecords};
+use crate::{metadata::records::NodeRecord, published::Targets, status::NodeRecords};
 
 /// An address of the load balancer, and a live node that receives its traffic.
 #[derive(Debug, Clone)]
@@ -33,6 +33,13 @@ pub(super) fn published(site: &Site<'_>, nodes: &NodeRecords) -> BTreeSet<IpAddr
     }
 }
 
+/// Whether an operator has declared that a router forwards this address to the load balancer.
+fn is_public(site: &Site<'_>, address: IpAddr, nodes: &NodeRecords) -> bool {
+    let targets =
+        Targets::behind_nat(&site.plan.source.address_pools, site.balancer, &published(site, nodes));
+    targets.addresses.contains(&address) && !published(site, nodes).contains(&address)
+}
+
 fn holds(node: &NodeRecord, address: IpAddr) -> bool {
     address.is_loopback()
         || node.public_address == Some(address)
@@ -46,7 +53,10 @@ pub(super) fn belongs_to(site: &Site<'_>, address: IpAddr, nodes: &NodeRecords) 
         return address == own || site.floating_ip == Ok(Some(address));
     }
     // The kernel prefers a socket that is bound to the address itself.
-    let is_taken = site.plan.listeners.contains_key(&SocketAddr::new(address, site.record.port));
+    let socket = SocketAddr::new(address, site.record.port);
+    let has_host_names = !site.record.handling.host_names.is_empty();
+    let is_passed_on = site.plan.routers.get(&socket).is_some_and(|router| router.passes_on(has_host_names));
+    let is_taken = site.plan.listeners.contains_key(&socket) && !is_passed_on;
     let is_foreign = site.plan.tenants.get(site.project).is_some_and(|tenant| tenant.is_foreign(address));
     !is_taken && !is_foreign && nodes.values().any(|node| holds(node, address))
 }
@@ -74,6 +84,9 @@ pub(super) fn check(site: &Site<'_>, resolution: &Resolution, nodes: &NodeRecord
             "{location}, which no live node holds; start a node that has this address or is in its address pool"
         )),
         _ if other.is_empty() => Layer::Address.ok(location),
+        _ if other.iter().all(|address| is_public(site, *address, nodes)) => {
+            Layer::Address.ok(format!("{location}, behind the public address {}", list(&other)))
+        }
         _ if is_reached => Layer::Address.step(Outcome::Warning, mismatch),
         (_, Err(reason)) => Layer::Address.unknown(format!("{location}; its floating IP is unknown: {reason}")),
         (Source::Zone(_), _) => dns::with_record_fix(Layer::Address.broken(forwarded), site, resolution, nodes),

@@ -87,7 +87,7 @@ fn covers_host(record: &CertificateRecord, url: &Url) -> bool {
 fn defect(record: &CertificateRecord, url: &Url, now_unix_ms: u64) -> Option<String> {
     let info = CertificateInfo::from_pem(&record.chain);
     let now_unix_s = (now_unix_ms / 1_000).cast_signed();
-    if record.acme.as_ref().is_some_and(|acme| acme.is_placeholder) {
+    if record.acme.as_ref().is_some_and(crate::metadata::acme::AcmeRecord::is_self_signed) {
         Some("has not been issued yet".to_owned())
     } else if !covers_host(record, url) {
         Some(match info.dns_names.iter().any(|name| covers(name, &url.host)) {

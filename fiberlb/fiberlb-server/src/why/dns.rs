@@ -69,7 +69,8 @@ pub(super) fn check(
         }
         Source::Zone(answer) if addresses.is_empty() => {
             let zone = answer.zone.trim_end_matches('.');
-            let step = Layer::Dns.broken(format!("{} has no address in zone {zone}", subject(&answer.name)));
+            let cause = if answer.note.is_empty() { String::new() } else { format!("; {}", answer.note) };
+            let step = Layer::Dns.broken(format!("{} has no address in zone {zone}{cause}", subject(&answer.name)));
             with_record_fix(step, site, resolution, nodes)
         }
         Source::Zone(answer) => {

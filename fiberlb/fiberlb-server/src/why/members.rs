@@ -64,6 +64,9 @@ pub(super) fn check_pools(site: &Site<'_>, tree: &Tree, ids: &[Uuid]) -> Step {
         let step = Layer::Pool.broken(format!("pool {name} is disabled"));
         return step.with_fix(site.project, FixKind::EnablePool.fix().with("pool", name));
     }
+    if let Some(bucket) = pools.iter().find_map(|branch| branch.pool.record.bucket.as_ref()) {
+        return Layer::Pool.ok(format!("the request goes to bucket {bucket}"));
+    }
     if pools.iter().all(|branch| branch.members.is_empty()) {
         let step = Layer::Pool.broken(format!("pool {name} has no members"));
         return step.with_fix(site.project, FixKind::AddMember.fix().with("pool", name));
@@ -74,7 +77,8 @@ pub(super) fn check_pools(site: &Site<'_>, tree: &Tree, ids: &[Uuid]) -> Step {
 /// The members of these pools, failing ones first.
 pub(super) fn backends<'a>(tree: &'a Tree, pools: &[Uuid], nodes: &NodeRecords) -> Vec<Backend<'a>> {
     let mut backends = Vec::new();
-    for branch in tree.pools.iter().filter(|branch| pools.contains(&branch.pool.id)) {
+    let branches = tree.pools.iter().filter(|branch| pools.contains(&branch.pool.id));
+    for branch in branches.filter(|branch| branch.pool.record.bucket.is_none()) {
         for entry @ (address, _, record) in &branch.members {
             let findings = tree.member_findings(branch, entry, nodes);
             // A pool that fails open gives traffic to members that are down.

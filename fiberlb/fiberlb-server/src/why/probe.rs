@@ -60,15 +60,7 @@ impl<'a> Probe<'a> {
         let route = dial::udp(address, interface).and_then(|socket| socket.local_addr());
         let source = route.map_err(|_no_route| unreachable())?.ip();
         let proxy = listener.is_proxy(source).then_some(ProxyVersion::V1);
-        let target = Target {
-            address,
-            check_address: address,
-            host: None,
-            interface,
-            is_http2: false,
-            proxy,
-            tls: None,
-        };
+        let target = Target { interface, proxy, ..Target::plain(address) };
         Ok(Self { source, status: None, target, listener, url, tls: None })
     }
 

@@ -81,7 +81,8 @@ impl TcpSockets {
             if self.bound.contains(address) {
                 continue;
             }
-            let listeners = plan.listeners_at(*address);
+            let listeners =
+                plan.listeners_at(*address).filter(|listener| !listener.previous_addresses.contains(address));
             match self.open(*address, plan.addresses.contains_key(&address.ip())) {
                 Ok(sockets) => {
                     for (index, socket) in sockets.into_iter().enumerate() {
@@ -110,14 +111,19 @@ impl TcpSockets {
     /// Reports the errors that may have changed since the last plan, for the addresses that are already bound.
     fn report_bound_listeners(&mut self, plan: &Arc<Plan>, reports: &Reports) {
         let previous = mem::replace(&mut self.applied, Arc::clone(plan));
-        let mut keys = match previous.outdated == plan.outdated {
+        let keys = match previous.outdated == plan.outdated {
             true => changed_keys(&previous.sites, &plan.sites),
             false => plan.sites.keys().copied().collect(),
         };
-        keys.retain(|(address, _)| self.bound.contains(address));
-        let sites = keys.iter().filter_map(|key| plan.sites.get(key));
-        let defaults = self.bound.iter().filter_map(|address| plan.default_at(*address));
-        for listener in sites.chain(defaults) {
+        let sites = keys.iter().filter_map(|(_, id)| plan.listener(*id));
+        for (address, listener) in sites.filter(|(address, _)| self.bound.contains(address)) {
+            if previous.listener(listener.id).is_some_and(|(old_address, _)| old_address != address) {
+                // The failure, if any, was that of the address which the site has left.
+                reports.set_listener_failure(listener.id, None);
+            }
+            self.errors.report(listener, plan, reports);
+        }
+        for listener in self.bound.iter().filter_map(|address| plan.default_at(*address)) {
             self.errors.report(listener, plan, reports);
         }
     }

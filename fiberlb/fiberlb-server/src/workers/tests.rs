@@ -5,6 +5,7 @@ mod access_rules;
 mod body_limit;
 mod changes;
 mod client_auth;
+mod compression;
 mod failures;
 mod fixture;
 mod forwarding;

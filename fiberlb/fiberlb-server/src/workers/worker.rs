@@ -209,19 +209,22 @@ impl Worker {
         let opened_sites = opened
             .into_iter()
             .flat_map(|address| plan.listeners_at(address).map(move |listener| (address, listener.id)));
-        for key @ (address, id) in changed_sites.into_iter().chain(opened_sites) {
-            if let Some((port, listener)) = tcp_frontends.get(&address).zip(plan.sites.get(&key)) {
-                let frontend = sites.entry(key).or_insert_with(|| port.new_site(routes.route(listener)));
-                routed.insert(id, Rc::clone(frontend));
+        for (_, id) in changed_sites.into_iter().chain(opened_sites) {
+            let Some((current, listener)) = plan.listener(id) else { continue };
+            // The current address comes last, so that new connections get the frontend that stays.
+            for &address in listener.previous_addresses.iter().chain([current]) {
+                let key = (address, id);
+                if let Some(port) = tcp_frontends.get(&address).filter(|_| plan.sites.contains_key(&key)) {
+                    let frontend = sites.entry(key).or_insert_with(|| port.new_site(routes.route(listener)));
+                    routed.insert(id, Rc::clone(frontend));
+                }
             }
         }
         for (address, frontend) in &*tcp_frontends {
-            let router = plan.routers.get(address);
-            frontend.set_router(router.cloned());
-            if router.is_some() {
-                routed.insert(frontend.route().listener.id, Rc::clone(frontend));
-            }
+            frontend.set_router(plan.routers.get(address).cloned());
+            routed.insert(frontend.route().listener.id, Rc::clone(frontend));
         }
+        context.routers.replace(plan.routers.clone());
         for pool in changed_keys(&previous.pools, &plan.pools) {
             if !plan.pools.contains_key(&pool) {
                 routes.selections.remove(&pool);

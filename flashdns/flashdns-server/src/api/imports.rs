@@ -150,6 +150,7 @@ pub(super) async fn run(
     let (file, mut notes) = parse(name.clone(), input, Arc::clone(&permit)).await?;
     // Take the start time now, after waiting for the permit and parsing the file.
     let author = Author { at_unix_ms: clock::unix_ms(), ..author.clone() };
+    let before = api.zone_answering(&name);
     let stored = import::import(&api.editor, &name, &file, &author, progress).await?;
     api.sweep.notify_one();
     api.wait_served_with_timeout(&name, stored.version, serve_timeout).await;
@@ -158,6 +159,7 @@ pub(super) async fn run(
     let stored = api.editor.find(&name).await.ok().flatten().unwrap_or(stored);
     notes.extend(progress.notes());
     notes.extend(api.hidden_by(&name).await.unwrap_or_default());
+    notes.extend(api.lost_by_zone(before, &name).await);
     notes.extend(api.expire_note(&name, &stored.zone));
     Ok(ImportOutcome { name, stored, records: file.records, notes })
 }

@@ -11,7 +11,7 @@ use flashdns_core::{
 use flashdns_proto::v1::{FindAddressesRequest, FindAddressesResponse, lookups_server::Lookups};
 use tonic::{Request, Response};
 
-use super::{Api, Reply, status};
+use super::{Api, Reply, lost_names::wildcard_blocker, status};
 use crate::text;
 
 const ALIASES_MAX: usize = 16;
@@ -57,6 +57,9 @@ impl Api {
             response.zone = zone.name().to_string();
             response.project_id = owner.unwrap_or_default().to_owned();
             response.is_wildcard = !records.is_empty() && zone.rrsets_at(&name).is_empty();
+            if records.is_empty() {
+                response.note = wildcard_blocker(zone, &name).unwrap_or_default();
+            }
             response.addresses = records.into_iter().filter_map(address_text).collect();
             return response;
         }

@@ -4,6 +4,8 @@
 //! records are written, and stays on it until they are deleted.
 
 mod acme;
+mod limits;
+mod served;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +17,8 @@ use photon_records::{Holder, validation::validate_text};
 use photon_runtime::{Action, Resource};
 use tonic::{Code, Request, Response, Status};
 
+pub(super) use self::limits::NameCounts;
+use self::limits::{PROJECT_NAMES_MAX, project_limit_error};
 use super::{Api, status, zone_name};
 use crate::{
     clock,
@@ -30,9 +34,6 @@ use crate::{
 
 /// Maximum number of names per owner. This many fit in one store record even at full length.
 const NAMES_MAX: usize = 3_000;
-/// Members cannot add names beyond this, so that the rest is left for operators.
-const MEMBER_NAMES_MAX: usize = 2_500;
-const PROJECT_NAMES_MAX: usize = 250;
 const TTL_S: u32 = 10;
 /// A challenge that is this old was left by an order that no longer exists.
 const CHALLENGE_LIFETIME_MS: u64 = 3_600_000;
@@ -98,16 +99,16 @@ impl Api {
             .map_err(|error| status::store(&error))
     }
 
-    /// Locates a name that `service` owns already, or that has no address yet. With a `project`, the name must be
-    /// in a zone of that project. Also returns whether the name is new.
+    /// Locates a name that `service` owns already, that has no address yet, or whose records it may replace. With a
+    /// project, the name must be in a zone of that project. Also returns whether the name is new.
     async fn locate_available(
         &self,
         service: &str,
-        project: &str,
-        name: &str,
+        entry: &v1::OwnedName,
         listed: &OwnedNamesRecord,
     ) -> Result<(Location, bool), Status> {
-        let location = self.locate(name).await?;
+        let project = entry.project_id.as_str();
+        let location = self.locate(&entry.name).await?;
         let Location { name, record: zone, .. } = &location;
         if !project.is_empty() {
             if self.editor.owner(zone).await?.is_none_or(|owner| owner.project != project) {
@@ -126,13 +127,21 @@ impl Api {
         {
             return Ok((location, false));
         }
+        let is_managed = owner.as_ref().is_some_and(|owner| owner.purpose == Purpose::Addresses);
+        if entry.replaces_records && !is_managed {
+            return Ok((location, true));
+        }
         let copy = owner.filter(|owner| owner.purpose == Purpose::WildcardCopy);
         for rtype in ["A", "AAAA", "CNAME"] {
             let set = self.editor.record_set(zone.root, name.as_wire(), rtype).await?;
             if set.is_some_and(|set| copy.as_ref().is_none_or(|copy| copy.owned_records(&set).is_empty())) {
-                return Err(Status::already_exists(format!(
-                    "{name} has {rtype} records already; delete them first"
-                )));
+                let advice = match service {
+                    "fiberlb" if !is_managed => {
+                        "delete them first, or replace them, as with `photon lb site update SITE --replace-dns-records`"
+                    }
+                    _ => "delete them first",
+                };
+                return Err(Status::already_exists(format!("{name} has {rtype} records already; {advice}")));
             }
         }
         Ok((location, true))
@@ -149,13 +158,13 @@ impl Api {
         owner
     }
 
-    async fn write_addresses(
+    /// Describes the owner and the sets that `entry` asks for.
+    fn desired_owner(
         &self,
         location: &Location,
         service: &str,
         entry: &v1::OwnedName,
-        author: &Author,
-    ) -> Result<(), Status> {
+    ) -> Result<NameOwner, Status> {
         let default_kind = if service == "fiberlb" { "load balancer" } else { "floating IP" };
         let kind = if entry.resource_kind.is_empty() { default_kind } else { &entry.resource_kind };
         for text in [kind, &entry.resource] {
@@ -164,6 +173,11 @@ impl Api {
         let holder = Holder::new(service, kind, "", &entry.resource);
         let mut owner = self.new_owner(location, holder, Purpose::Addresses);
         owner.project.clone_from(&entry.project_id);
+        let target = format!("{}.", entry.alias.trim_end_matches('.'));
+        if !entry.alias.is_empty() && !target.eq_ignore_ascii_case(&owner.name) {
+            owner.sets.push(location.set("CNAME", &[target])?);
+            return Ok(owner);
+        }
         for (rtype, is_ipv6) in [("A", false), ("AAAA", true)] {
             let addresses = entry.addresses.iter().filter(|address| address.contains(':') == is_ipv6);
             let addresses: Vec<String> = addresses.cloned().collect();
@@ -171,27 +185,77 @@ impl Api {
                 owner.sets.push(location.set(rtype, &addresses)?);
             }
         }
-        self.editor
-            .change_owned(&location.zone, &location.name, &OwnedChange::Addresses(&owner), author)
-            .await?;
+        Ok(owner)
+    }
+
+    async fn write_addresses(
+        &self,
+        location: &Location,
+        service: &str,
+        entry: &v1::OwnedName,
+        author: &Author,
+    ) -> Result<(), Status> {
+        let owner = self.desired_owner(location, service, entry)?;
+        let change = if entry.replaces_records {
+            OwnedChange::Takeover(&owner)
+        } else {
+            OwnedChange::Addresses(&owner)
+        };
+        self.editor.change_owned(&location.zone, &location.name, &change, author).await?;
+        Ok(())
+    }
+
+    /// Writes one name. If it cannot be an alias, as at a zone's apex, it gets the addresses instead.
+    async fn publish(
+        &self,
+        location: &Location,
+        service: &str,
+        entry: &v1::OwnedName,
+        author: &Author,
+        problems: &mut Vec<String>,
+    ) -> Result<(), Status> {
+        let outcome = tolerate(self.write_addresses(location, service, entry, author).await, problems)?;
+        if outcome.is_none() && !entry.alias.is_empty() {
+            let plain = v1::OwnedName { alias: String::new(), ..entry.clone() };
+            tolerate(self.write_addresses(location, service, &plain, author).await, &mut Vec::new())?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the records of a name that a service no longer manages.
+    async fn withdraw(
+        &self,
+        service: &str,
+        name: &str,
+        listed: &OwnedNamesRecord,
+        author: &Author,
+    ) -> Result<(), Status> {
+        let Location { name, zone, record } = self.locate(name).await?;
+        let owner = self.editor.name_owner(record.id, name.as_wire()).await?;
+        if owner.is_some_and(|owner| owner.purpose == Purpose::Addresses && owner.holder.service == service) {
+            self.editor.change_owned(&zone, &name, &OwnedChange::Release, author).await?;
+        } else if listed.names.contains(&name.to_string()) {
+            let location = Location { name, zone, record };
+            self.write_addresses(&location, service, &v1::OwnedName::default(), author).await?;
+        }
         Ok(())
     }
 
     /// The names of a service in all zones, each with its key.
-    async fn names_of(&self, service: &str) -> Result<Vec<(String, NameOwner)>, Status> {
+    async fn names_of(&self, service: &str) -> Result<BTreeMap<String, NameOwner>, Status> {
         let mut owners = self.editor.name_owners(keys::NAME_OWNERS).await?;
         owners.retain(|(_, owner)| owner.holder.service == service);
-        Ok(owners)
+        Ok(owners.into_iter().collect())
     }
 
-    /// Deletes a service's names whose keys are not in `desired`, and its expired challenges.
+    /// Deletes the `stored` names whose keys are not in `desired`, and the expired challenges.
     async fn release_others(
         &self,
-        service: &str,
+        stored: BTreeMap<String, NameOwner>,
         desired: &BTreeSet<&String>,
         author: &Author,
     ) -> Result<(), Status> {
-        for (key, owner) in self.names_of(service).await? {
+        for (key, owner) in stored {
             let is_expired = owner.challenged_unix_ms.abs_diff(author.at_unix_ms) > CHALLENGE_LIFETIME_MS;
             let change = match owner.purpose {
                 Purpose::Addresses if !desired.contains(&key) => OwnedChange::Release,
@@ -209,29 +273,10 @@ impl Api {
         }
         Ok(())
     }
-
-    async fn check_name_limits(&self, service: &str, project: &str, listed: usize) -> Result<(), Status> {
-        let names = self.names_of(service).await?;
-        let of_members: Vec<&str> = names
-            .iter()
-            .map(|(_, owner)| owner.project.as_str())
-            .filter(|project| !project.is_empty())
-            .collect();
-        let limit = if project.is_empty() { NAMES_MAX } else { MEMBER_NAMES_MAX };
-        if listed + of_members.len() >= limit {
-            return Err(Status::resource_exhausted(format!(
-                "{service} owns {limit} names, which is the limit"
-            )));
-        }
-        if of_members.iter().filter(|other| **other == project).count() >= PROJECT_NAMES_MAX {
-            return Err(project_limit_error());
-        }
-        Ok(())
-    }
 }
 
-fn project_limit_error() -> Status {
-    Status::resource_exhausted(format!("a project's members can give {PROJECT_NAMES_MAX} DNS names"))
+fn ensure_count(field: &str, count: usize) -> Result<(), Status> {
+    if count > NAMES_MAX { Err(status::invalid(field, count, "at most 3,000")) } else { Ok(()) }
 }
 
 /// Records a failure that concerns only one name in `problems`, so that the remaining names are still
@@ -276,7 +321,7 @@ impl OwnedNames for Api {
         &self,
         request: Request<v1::CheckOwnedNameRequest>,
     ) -> Result<Response<v1::OwnedName>, Status> {
-        let v1::CheckOwnedNameRequest { owner, name, project_id } = request.get_ref();
+        let v1::CheckOwnedNameRequest { owner, name, project_id, replaces_records } = request.get_ref();
         author(&request, owner)?;
         if name.starts_with("*.") {
             self.applications_gate.require("a wildcard as a DNS name").await?;
@@ -285,7 +330,13 @@ impl OwnedNames for Api {
             self.owners_gate.require("a DNS name from a project's member").await?;
         }
         let (listed, _) = self.editor.read::<OwnedNamesRecord>(&keys::owned(owner)).await?;
-        let (location, is_new) = self.locate_available(owner, project_id, name, &listed).await?;
+        let entry = v1::OwnedName {
+            name: name.clone(),
+            project_id: project_id.clone(),
+            replaces_records: *replaces_records,
+            ..v1::OwnedName::default()
+        };
+        let (location, is_new) = self.locate_available(owner, &entry, &listed).await?;
         if is_new {
             self.check_name_limits(owner, project_id, listed.names.len()).await?;
         }
@@ -298,11 +349,12 @@ impl OwnedNames for Api {
     ) -> Result<Response<v1::SetOwnedNamesResponse>, Status> {
         let v1::SetOwnedNamesRequest { owner, names } = request.get_ref();
         let author = author(&request, owner)?;
-        if names.len() > NAMES_MAX {
-            return Err(status::invalid("names", names.len(), "at most 3,000"));
-        }
+        ensure_count("names", names.len())?;
+        let stored = self.names_of(owner).await?;
         let (before, mut version) = self.editor.read::<OwnedNamesRecord>(&keys::owned(owner)).await?;
         let mut desired = BTreeMap::new();
+        let mut settled = BTreeSet::new();
+        let mut zones = BTreeMap::new();
         let mut project_counts = BTreeMap::<&str, usize>::new();
         let mut problems = Vec::new();
         for entry in names {
@@ -310,8 +362,11 @@ impl OwnedNames for Api {
             *count += usize::from(!entry.project_id.is_empty());
             let available = if *count > PROJECT_NAMES_MAX {
                 Err(project_limit_error())
+            } else if let Some(location) = self.locate_settled(owner, entry, &stored, &mut zones).await {
+                settled.insert(location.key());
+                Ok((location, false))
             } else {
-                self.locate_available(owner, &entry.project_id, &entry.name, &before).await
+                self.locate_available(owner, entry, &before).await
             };
             let available = tolerate(available, &mut problems)?;
             desired.extend(available.map(|(location, _)| (location.key(), (location, entry))));
@@ -323,8 +378,8 @@ impl OwnedNames for Api {
         if combined != before {
             version = self.put_owned(owner, version, &combined).await?;
         }
-        for (location, entry) in desired.values() {
-            tolerate(self.write_addresses(location, owner, entry, &author).await, &mut problems)?;
+        for (_, (location, entry)) in desired.iter().filter(|(key, _)| !settled.contains(*key)) {
+            self.publish(location, owner, entry, &author, &mut problems).await?;
         }
         for name in before.names.difference(&after.names) {
             let location = tolerate(self.locate(name).await, &mut Vec::new())?;
@@ -332,10 +387,58 @@ impl OwnedNames for Api {
                 self.write_addresses(&location, owner, &v1::OwnedName::default(), &author).await?;
             }
         }
-        self.release_others(owner, &desired.keys().collect(), &author).await?;
+        self.release_others(stored, &desired.keys().collect(), &author).await?;
         if combined != after {
             self.put_owned(owner, version, &after).await?;
         }
         Ok(Response::new(v1::SetOwnedNamesResponse { problems }))
+    }
+
+    async fn change_owned_names(
+        &self,
+        request: Request<v1::ChangeOwnedNamesRequest>,
+    ) -> Result<Response<v1::SetOwnedNamesResponse>, Status> {
+        let v1::ChangeOwnedNamesRequest { owner, names, removed_names } = request.get_ref();
+        let author = author(&request, owner)?;
+        ensure_count("names", names.len())?;
+        ensure_count("removed_names", removed_names.len())?;
+        let (mut listed, mut version) = self.editor.read::<OwnedNamesRecord>(&keys::owned(owner)).await?;
+        let mut problems = Vec::new();
+        let mut unlisted = Vec::new();
+        for entry in names {
+            let available = self.locate_available(owner, entry, &listed).await;
+            let Some((location, is_new)) = tolerate(available, &mut problems)? else { continue };
+            if is_new {
+                let admitted = self.check_name_limits(owner, &entry.project_id, listed.names.len()).await;
+                let Some(()) = tolerate(admitted, &mut problems)? else { continue };
+            }
+            if !entry.project_id.is_empty() {
+                unlisted.push(location.name.to_string());
+            } else if listed.names.insert(location.name.to_string()) {
+                version = self.put_owned(owner, version, &listed).await?;
+            }
+            self.publish(&location, owner, entry, &author, &mut problems).await?;
+        }
+        for name in removed_names {
+            tolerate(self.withdraw(owner, name, &listed, &author).await, &mut Vec::new())?;
+            unlisted.extend(text::host_name(name).ok().map(|host| host.text));
+        }
+        let count = listed.names.len();
+        for name in &unlisted {
+            listed.names.remove(name);
+        }
+        if listed.names.len() < count {
+            self.put_owned(owner, version, &listed).await?;
+        }
+        Ok(Response::new(v1::SetOwnedNamesResponse { problems }))
+    }
+
+    async fn check_served_names(
+        &self,
+        request: Request<v1::CheckServedNamesRequest>,
+    ) -> Result<Response<v1::CheckServedNamesResponse>, Status> {
+        author(&request, &request.get_ref().owner)?;
+        ensure_count("names", request.get_ref().names.len())?;
+        self.check_served(request.get_ref()).await.map(Response::new)
     }
 }

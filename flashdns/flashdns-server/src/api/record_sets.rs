@@ -109,7 +109,7 @@ impl RecordSets for RecordSetsApi {
         if !request.force {
             api.ensure_not_owned(&name, &changes).await?;
         }
-        let notes = self.preview(&name, &changes, &input_owners)?;
+        let notes = self.preview(&name, &changes, &input_owners, api.editor.member_project()).await?;
         let change_request =
             plan::Request { changes, soa: None, expected: Version(0), author, repeat: idempotency };
         let outcome = api.editor.change(&name, &change_request).await?;
@@ -137,11 +137,12 @@ impl RecordSetsApi {
     /// Applies the changes to a copy of the served zone, to collect warnings and to reject records that a
     /// DNAME would hide. Does nothing if the zone is not served yet. `input_owners` are the owner names as
     /// written in the request.
-    fn preview(
+    async fn preview(
         &self,
         name: &ZoneName,
         changes: &[SetChange],
         input_owners: &[String],
+        project: Option<&str>,
     ) -> Result<Vec<String>, Status> {
         let Some(before) = self.0.served_zone(name) else { return Ok(Vec::new()) };
         let owner_notes = relative_owner_notes(&before, changes, input_owners);
@@ -156,6 +157,7 @@ impl RecordSetsApi {
         let mut notes: Vec<String> = owner_notes.iter().chain(&notes).map(ToString::to_string).collect();
         notes.extend(self.0.hidden_writes(&after, requested, &notes));
         notes.extend(self.foreign_key_note(&after, &changes));
+        notes.extend(self.0.lost_by_changes(&before, &after, &changes, project).await?);
         Ok(notes)
     }
 

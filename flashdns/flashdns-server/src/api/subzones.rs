@@ -75,8 +75,7 @@ impl Api {
         let mut notes = BTreeSet::new();
         for SetChange { owner, set, .. } in changes.iter().filter(|change| !change.set.data.is_empty()) {
             let Ok(name) = Name::from_wire(owner) else { continue };
-            let closest = self.responder.zone(&name).or_else(|| self.responder.parent_zone(&name));
-            let Some(child) = &closest else { continue };
+            let Some(child) = &self.closest_zone(&name) else { continue };
             let is_noted =
                 other_notes.iter().any(|note| note.starts_with(&format!("{}: is below", set.name)));
             if child.name().depth() > zone.name().depth()

@@ -211,6 +211,7 @@ impl Api {
             request.name_servers.truncate(NAME_SERVERS_MAX);
         }
         let spec = new_zone(request)?;
+        let before = self.zone_answering(&spec.name);
         let stored = self.editor.create(&spec, author).await?;
         self.wait_served(&spec.name, stored.version).await;
         self.settle_delegations().await;
@@ -218,6 +219,7 @@ impl Api {
         let stored = self.editor.find(&spec.name).await.ok().flatten().unwrap_or(stored);
         let mut zone = self.describe_zone_with_notes(&spec.name, stored).await?;
         zone.notes.extend(self.hidden_by(&spec.name).await.unwrap_or_default());
+        zone.notes.extend(self.lost_by_zone(before, &spec.name).await);
         Ok(zone)
     }
 

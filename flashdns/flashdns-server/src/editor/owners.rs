@@ -1,6 +1,7 @@
 //! Reads the owners of names, and writes record sets for them.
 
 mod challenges;
+mod subzones;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +10,7 @@ use futures::future::try_join_all;
 use metadata_store::{Entity, MetadataStore as _, Record, Scan, StoreError, Version, Write};
 use photon_records::scan_all;
 
+pub(crate) use self::subzones::InheritedName;
 use super::{ATTEMPTS_MAX, EditError, Editor, Stored, ZoneName, back_off, new_commit};
 use crate::{
     metadata::{
@@ -27,6 +29,8 @@ const LOOKUPS_MAX: usize = 16;
 pub(crate) enum OwnedChange<'a> {
     /// Replaces the name's addresses by the owner's sets, which may be none.
     Addresses(&'a NameOwner),
+    /// Like [`Self::Addresses`], and also replaces a user's CNAME record.
+    Takeover(&'a NameOwner),
     /// Adds the owner's TXT records.
     AddChallenge(&'a NameOwner),
     /// Removes a challenge's TXT record, or all of them.
@@ -149,9 +153,14 @@ impl Editor {
         }
         match change {
             OwnedChange::Release => {}
-            OwnedChange::Addresses(owner) => {
+            OwnedChange::Addresses(owner) | OwnedChange::Takeover(owner) => {
                 // An earlier release wrote addresses without an owner.
-                for set in current.into_iter().filter(|set| matches!(&*set.rtype, "A" | "AAAA")) {
+                let is_replaced = |set: &RecordSetRecord| match set.rtype.as_str() {
+                    "A" | "AAAA" => true,
+                    "CNAME" => matches!(change, OwnedChange::Takeover(_)),
+                    _ => false,
+                };
+                for set in current.into_iter().filter(is_replaced) {
                     draft.put(name, RecordSetRecord { data: Vec::new(), ..set });
                 }
                 let mut owner = (*owner).clone();

@@ -8,7 +8,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::ZoneFile;
 use crate::{
-    editor::{EditError, Editor, ZoneName},
+    editor::{EditError, Editor, InheritedName, ZoneName},
     metadata::{
         delegations::{MaintainedSet, has_same_data},
         keys,
@@ -29,6 +29,8 @@ pub(super) struct Retained {
     /// The sets that replace the file's. `None` leaves the file's set out.
     pub(super) overrides: BTreeMap<SetKey, Option<RecordSetRecord>>,
     pub(super) notes: Vec<String>,
+    /// The managed names that a new zone takes over from its parent. Their sets are among `overrides`.
+    pub(super) inherited: Vec<InheritedName>,
 }
 
 impl Retained {
@@ -80,7 +82,8 @@ async fn claims(editor: &Editor, apex: &Name, zone: &ZoneRecord) -> Result<Claim
     }
     for (_, owner) in editor.name_owners(&keys::name_owners(zone.id)).await? {
         let Ok(name) = Name::parse(&owner.name) else { continue };
-        if owner.purpose == Purpose::Addresses {
+        // An alias cannot stand beside the file's records, so it yields to them as a wildcard's copy does.
+        if owner.purpose == Purpose::Addresses && owner.sets.iter().all(|set| set.rtype != "CNAME") {
             addresses.insert(name, owner.holder.to_string());
             continue;
         }
@@ -118,6 +121,30 @@ pub(super) async fn read(
     let current: Vec<_> =
         futures::stream::iter(0..claims.len()).map(read).buffered(READ_CONCURRENCY).try_collect().await?;
     Ok(merge(file, &claims, current))
+}
+
+/// Reads the parent's managed names for a new zone. A name that the file redirects is left to the file.
+pub(super) async fn inherit(
+    editor: &Editor,
+    name: &ZoneName,
+    file: &ZoneFile,
+) -> Result<Retained, EditError> {
+    let mut inherited = editor.inherited_names(name).await?;
+    inherited.retain(|entry| {
+        let is_alias = entry.owner.sets.iter().any(|set| set.rtype == "CNAME");
+        !file.sets.iter().any(|(owner, set)| match set.rtype.as_str() {
+            "DNAME" => entry.name.as_wire().ends_with(owner),
+            "A" | "AAAA" | "CNAME" => owner == entry.name.as_wire(),
+            _ => is_alias && owner == entry.name.as_wire(),
+        })
+    });
+    let mut overrides = BTreeMap::new();
+    for entry in &inherited {
+        for set in &entry.owner.sets {
+            overrides.insert((entry.name.as_wire().to_vec(), set.rtype.clone()), Some(set.clone()));
+        }
+    }
+    Ok(Retained { overrides, notes: Vec::new(), inherited })
 }
 
 /// `current` holds the zone's set for each claim.

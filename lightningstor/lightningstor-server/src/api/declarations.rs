@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use lightningstor_proto::v1::bucket_requests_server::BucketRequestsServer;
+use lightningstor_proto::v1::{
+    bucket_requests_server::BucketRequestsServer, site_objects_server::SiteObjectsServer,
+};
 use metadata_store::{MetadataStore as _, StoreError};
 use photon_records::declarations::{
     self, Lister, Listing, Mark, ResourceKind, Schema, v1::ListResourcesRequest,
@@ -10,7 +12,10 @@ use photon_records::declarations::{
 use photon_runtime::{Action, GrpcServer};
 use tonic::{Request, Status};
 
-use super::{Api, bucket_requests::BucketRequestsApi, commit_status, store_status, visibility::Caller};
+use super::{
+    Api, bucket_requests::BucketRequestsApi, commit_status, site_objects::SiteObjectsApi, store_status,
+    visibility::Caller,
+};
 use crate::{
     accounting::{quotas::ATTEMPTS_MAX, resource_counts::Kind},
     commits::Change,
@@ -42,8 +47,10 @@ const METHODS: &[(&str, &[&str])] = &[
 ];
 
 impl Api {
-    /// Adds declared calls and dry runs to the control API.
+    /// Adds the services that pass requests to S3, declared calls and dry runs to the control API.
     pub(crate) fn serve_declarations(self: Arc<Self>, server: GrpcServer, s3: S3) -> GrpcServer {
+        let site_objects = SiteObjectsApi { catalog: self.objects.catalog.clone(), s3: s3.clone() };
+        let server = server.internal(SiteObjectsServer::new(site_objects));
         let server =
             server.internal(BucketRequestsServer::new(BucketRequestsApi { api: Arc::clone(&self), s3 }));
         let store = self.objects.store.clone();

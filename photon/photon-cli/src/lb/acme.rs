@@ -102,6 +102,11 @@ impl ChallengeArgs {
             let message = "--acme-challenge and --acme-dns-alias apply only when a certificate is ordered";
             return Err(Misuse(message.to_owned()).into());
         }
+        Ok((!dns_names.is_empty()).then(|| AcmeSpec { dns_names, ..self.order() }))
+    }
+
+    /// Returns an ACME spec without host names.
+    pub(super) fn order(self) -> AcmeSpec {
         let challenge = match self.acme_challenge {
             None | Some(Challenge::Auto) => AcmeChallenge::Unspecified,
             Some(Challenge::TlsAlpn) => AcmeChallenge::TlsAlpn01,
@@ -109,7 +114,7 @@ impl ChallengeArgs {
             Some(Challenge::Dns) => AcmeChallenge::Dns01,
         };
         let dns_alias = self.acme_dns_alias.unwrap_or_default();
-        Ok((!dns_names.is_empty()).then_some(AcmeSpec { dns_names, challenge: challenge.into(), dns_alias }))
+        AcmeSpec { dns_names: Vec::new(), challenge: challenge.into(), dns_alias }
     }
 }
 

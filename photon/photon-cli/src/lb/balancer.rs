@@ -8,9 +8,13 @@ use fiberlb_proto::v1::{
     CreateLoadBalancerRequest, DeleteLoadBalancerRequest, ListLoadBalancersRequest, LoadBalancer,
     LoadBalancerSpec, PoolSpec, SessionPersistence, UpdateLoadBalancerRequest,
 };
-use photon_runtime::{advice::Reason, operator::NonInteractive, output::Row};
+use photon_runtime::{
+    advice::Reason,
+    operator::NonInteractive,
+    output::{Row, remark},
+};
 use serde::Serialize;
-use tonic::Code;
+use tonic::{Code, Response, Status};
 
 use super::{
     NotApplied, Session,
@@ -49,7 +53,7 @@ pub(super) struct Create {
     #[command(flatten)]
     identity: Identity,
     /// Backend server, as IP:PORT or HOST:PORT, or guests: instance:NAME:PORT, port:NAME:PORT,
-    /// group:NAME:PORT, ADDRESS:PORT@SUBNET. Repeatable or comma-separated.
+    /// group:NAME:PORT, ADDRESS:PORT@SUBNET. Repeatable or comma-separated. Or bucket:NAME for static files.
     #[arg(long = "member", value_name = "ADDRESS:PORT", value_parser = Target::parse, value_delimiter = ',')]
     members: Vec<Target>,
     /// Listen only on this address. Default: all addresses of every node.
@@ -65,6 +69,9 @@ pub(super) struct Create {
     /// another project's zone.
     #[arg(long, value_name = "NAME")]
     dns_name: Option<String>,
+    /// Replace the A, AAAA and CNAME records that the DNS name has, without a gap.
+    #[arg(long, requires = "dns_name")]
+    replace_dns_records: bool,
     /// Backend protocol. Default: udp for UDP ports, tcp if all other ports are TCP, otherwise http.
     #[arg(long, value_enum, ignore_case = true)]
     protocol: Option<BackendProtocol>,
@@ -99,6 +106,9 @@ pub(super) struct Update {
     /// it. Only operators can use another project's zone.
     #[arg(long, value_name = "NAME")]
     dns_name: Option<String>,
+    /// Replace the A, AAAA and CNAME records that the DNS name has, without a gap.
+    #[arg(long, requires = "dns_name")]
+    replace_dns_records: bool,
     #[command(flatten)]
     change: Change,
 }
@@ -185,6 +195,7 @@ impl Create {
             address_pool: address_pool.unwrap_or_default(),
             vip_subnet: self.subnet.unwrap_or_default(),
             dns_name: self.dns_name,
+            replace_dns_records: self.replace_dns_records,
             name: Some(name),
             ..LoadBalancerSpec::default()
         })
@@ -195,7 +206,10 @@ impl Create {
 pub(super) async fn create(args: Create, session: &Session) -> Result<()> {
     let ports: Vec<String> = args.listen.iter().map(ToString::to_string).collect();
     parse::ensure_unique(&ports)?;
-    parse::ensure_unique(&args.members)?;
+    target::ensure_compatible(&args.members)?;
+    if args.replace_dns_records || args.members.iter().any(|member| member.bucket().is_some()) {
+        session.ensure_knows_site_settings("a bucket as a member, or replacing DNS records").await?;
+    }
     let wait = Wait { no_wait: args.wait.no_wait };
     args.web.ensure_supported(session).await?;
     args.identity.challenge.ensure_supported(session).await?;
@@ -203,7 +217,7 @@ pub(super) async fn create(args: Create, session: &Session) -> Result<()> {
     submit(args.spec()?, uses_acme, wait, session).await
 }
 
-/// Creates a load balancer, then waits for its listeners and, if `uses_acme`, for its certificate.
+/// Creates a load balancer, and goes on as [`finish_creation`].
 pub(super) async fn submit(
     spec: LoadBalancerSpec,
     uses_acme: bool,
@@ -211,29 +225,41 @@ pub(super) async fn submit(
     session: &Session,
 ) -> Result<()> {
     let name = spec.name().to_owned();
-    let project = session.project();
-    let has_dns_names = spec.site.as_ref().is_some_and(|site| site.dns_names.is_some());
-    let spec = Some(spec);
-    let request = CreateLoadBalancerRequest { project, spec, no_wait: wait.no_wait };
+    let request =
+        CreateLoadBalancerRequest { project: session.project(), spec: Some(spec), no_wait: wait.no_wait };
     let response = session.client.load_balancers().create_load_balancer(session.request(request)).await;
+    finish_creation(&name, response, uses_acme, wait, session).await
+}
+
+/// Waits for a new load balancer's listeners and, if `uses_acme`, for its certificate. Prints its status.
+pub(super) async fn finish_creation(
+    name: &str,
+    response: Result<Response<LoadBalancer>, Status>,
+    uses_acme: bool,
+    wait: Wait,
+    session: &Session,
+) -> Result<()> {
     let has_certificate = response.as_ref().is_err_and(|status| Reason::CertificateExists.explains(status));
     let hint = if has_certificate { "; to use the existing certificate: --certificate NAME" } else { "" };
     let balancer = check_response(response, || format!("load balancer {name} was not created{hint}"))?;
-    if has_dns_names && balancer.site.is_none() {
-        let reason =
-            "its DNS names need a newer FiberLB; upgrade all nodes, then use `photon lb site update`";
-        return Err(NotApplied(format!("site {name} was created, but {reason}")).into());
-    }
+    report_warnings(&balancer);
     if wait.no_wait {
         return show::run(&balancer.id, session).await;
     }
     session.wait_until_applied(balancer.version, &wait).await?;
-    let issue_result = if uses_acme { session.wait_until_issued(&name, "").await?.1 } else { Ok(()) };
+    let issue_result = if uses_acme { session.wait_until_issued(name, "").await?.1 } else { Ok(()) };
     let overview = session.status_after_first_checks(&balancer.id).await?;
     overview.print(session.output)?;
     match overview.unserved_reason() {
         Some(reason) => Err(NotApplied(format!("load balancer {name} was created, but {reason}")).into()),
         None => issue_result,
+    }
+}
+
+/// Prints the side effects of a change.
+pub(super) fn report_warnings(balancer: &LoadBalancer) {
+    for warning in &balancer.warnings {
+        remark(&format!("warning: {warning}"));
     }
 }
 
@@ -261,11 +287,18 @@ pub(super) async fn list(session: &Session) -> Result<()> {
 }
 
 /// Updates a load balancer and waits until the nodes have applied the change.
-pub(super) async fn update(Update { balancer, dns_name, change }: Update, session: &Session) -> Result<()> {
+pub(super) async fn update(args: Update, session: &Session) -> Result<()> {
+    let Update { balancer, dns_name, replace_dns_records, change } = args;
     let Change { naming: NameArgs { name, description }, state, write_options } = change;
     let admin_state_up = state.map(State::admin_state_up);
-    let spec =
-        LoadBalancerSpec { name, description, admin_state_up, dns_name, ..LoadBalancerSpec::default() };
+    let spec = LoadBalancerSpec {
+        name,
+        description,
+        admin_state_up,
+        dns_name,
+        replace_dns_records,
+        ..LoadBalancerSpec::default()
+    };
     let request = UpdateLoadBalancerRequest {
         project: session.project(),
         load_balancer: balancer.clone(),
@@ -274,6 +307,7 @@ pub(super) async fn update(Update { balancer, dns_name, change }: Update, sessio
     };
     let response = session.client.load_balancers().update_load_balancer(session.request(request)).await;
     let updated_balancer = check_response(response, || format!("load balancer {balancer} was not changed"))?;
+    report_warnings(&updated_balancer);
     session.wait_until_applied(updated_balancer.version, &write_options.wait).await?;
     let id = updated_balancer.id.clone();
     session.output.row(&BalancerRow::from(updated_balancer))?;

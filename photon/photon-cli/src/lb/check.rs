@@ -3,7 +3,6 @@
 use clap::Args;
 use fiberlb_proto::v1::{HealthMonitorSpec, HealthMonitorType};
 
-use super::transport::BackendProtocol;
 use crate::convention::duration;
 
 /// The value of `--check`.
@@ -73,11 +72,6 @@ pub(super) struct CheckArgs {
 }
 
 impl CheckArgs {
-    /// The protocol of members that answer this check, if it is not the default one.
-    pub(super) fn implied_protocol(&self) -> Option<BackendProtocol> {
-        matches!(self.check, Some(Check::Grpc)).then_some(BackendProtocol::H2)
-    }
-
     /// Builds the spec. Omitted options get their defaults in a new pool and keep their values in an existing
     /// one.
     pub(super) fn spec(self) -> HealthMonitorSpec {

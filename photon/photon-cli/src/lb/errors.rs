@@ -18,7 +18,9 @@ pub(super) const TRANSLATION: Translation = Translation {
 };
 
 /// Maps each API field to the corresponding CLI option or argument.
-const FIELDS: [(&str, &str); 86] = [
+const FIELDS: [(&str, &str); 88] = [
+    ("timeout_client_pause_ms", "--timeout-client-pause (ms)"),
+    ("compression", "--compression"),
     ("hosts", "--host"),
     ("paths", "--path"),
     ("except_paths", "--except-path"),

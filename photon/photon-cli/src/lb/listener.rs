@@ -31,7 +31,7 @@ use crate::{convention::duration, outcome::report, question::confirm, storage::p
 /// Subcommands for listeners.
 #[derive(Debug, Subcommand)]
 pub(super) enum ListenerCommand {
-    /// Add a listener to a load balancer.
+    /// Add a listener to a load balancer. A site's settings replace the defaults.
     Create(Create),
     /// List listeners.
     List {
@@ -97,6 +97,9 @@ struct Settings {
     #[arg(long = "timeout-client-data", alias = "timeout-client-data-ms", value_name = "DURATION")]
     #[arg(value_parser = duration::milliseconds)]
     timeout_client_data_ms: Option<u64>,
+    /// How long an HTTP client may pause once its response has begun; 0: as --timeout-client-data. Default: 0.
+    #[arg(long = "timeout-client-pause", value_name = "DURATION", value_parser = duration::milliseconds)]
+    timeout_client_pause_ms: Option<u64>,
     /// Member connection timeout. Default: 5s.
     #[arg(long = "timeout-member-connect", alias = "timeout-member-connect-ms", value_name = "DURATION")]
     #[arg(value_parser = duration::milliseconds)]
@@ -112,6 +115,9 @@ struct Settings {
     /// Maximum size of a request body, e.g. 10MiB; 0: unlimited. Larger requests get 413. Default: 0.
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     request_body_limit: Option<u64>,
+    /// Compress text with zstd or gzip. Default: false.
+    #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+    compression: Option<bool>,
     /// Balance TCP or UDP in the kernel: members reply through the load balancer (nat), or hold its address
     /// and reply directly to clients (direct). Operators only. Default: none.
     #[arg(long, value_enum, ignore_case = true, value_name = "MODE")]
@@ -143,6 +149,9 @@ impl Settings {
         if self.timeout_tunnel_ms.is_some() || self.request_body_limit.is_some() {
             session.ensure_server_knows("a body limit or a tunnel timeout").await?;
         }
+        if self.compression.is_some() || self.timeout_client_pause_ms.is_some() {
+            session.ensure_knows_site_settings("compression or a pause timeout").await?;
+        }
         self.web.ensure_supported(session).await
     }
 
@@ -155,6 +164,8 @@ impl Settings {
             rewrite: self.rewrite.spec(),
             connection_limit: self.connection_limit,
             timeout_client_data_ms: self.timeout_client_data_ms,
+            timeout_client_pause_ms: self.timeout_client_pause_ms,
+            compression: self.compression,
             timeout_member_connect_ms: self.timeout_member_connect_ms,
             timeout_member_data_ms: self.timeout_member_data_ms,
             timeout_tunnel_ms: self.timeout_tunnel_ms,

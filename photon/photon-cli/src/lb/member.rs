@@ -16,7 +16,7 @@ use super::{
     change::{State, Wait, WriteOptions},
     check_response, collect_pages, member_stats, parse, partial_success_note,
     rows::MemberRow,
-    target::Target,
+    target::{self, Target},
 };
 use crate::{convention::duration, failure::Misuse, outcome::report};
 
@@ -60,7 +60,7 @@ pub(super) struct Add {
     /// Pool name or ID. A load balancer's first pool has the load balancer's name.
     pool: String,
     /// Backend servers, as IP:PORT or HOST:PORT, or guests: instance:NAME:PORT, port:NAME:PORT,
-    /// group:NAME:PORT, ADDRESS:PORT@SUBNET.
+    /// group:NAME:PORT, ADDRESS:PORT@SUBNET. Or bucket:NAME, which replaces them with static files.
     #[arg(value_name = "ADDRESS:PORT", value_parser = Target::parse, required = true)]
     members: Vec<Target>,
     /// Relative weight, 0 to 256. Default: 1.
@@ -160,7 +160,15 @@ pub(super) async fn run(command: MemberCommand, session: &Session) -> Result<()>
 
 async fn add(args: Add, session: &Session) -> Result<()> {
     let Add { pool, members, weight, backup, check_at, tls_server_name, wait } = args;
-    parse::ensure_unique(&members)?;
+    target::ensure_compatible(&members)?;
+    if let [bucket @ Target::Bucket(_)] = &members[..] {
+        if weight.is_some() || backup || check_at.is_some() || tls_server_name.is_some() {
+            return Err(Misuse("a bucket is added without options".to_owned()).into());
+        }
+        let version = change_groups(&pool, target::pool(&members), session).await?;
+        session.wait_until_applied(version, &wait).await?;
+        return Ok(report(&format!("pool {pool} serves {bucket}"))?);
+    }
     let mut rows = Vec::new();
     let mut version = 0;
     let add_groups: Vec<_> = members.iter().filter_map(Target::group).collect();
@@ -316,8 +324,11 @@ async fn update_host(
     ensure_nodes_support(pool, wait, session).await
 }
 
-/// Adds, changes or removes groups and host names; returns the pool's new version.
+/// Adds, changes or removes groups, host names and buckets; returns the pool's new version.
 async fn change_groups(pool: &str, spec: PoolSpec, session: &Session) -> Result<u64> {
+    if !spec.bucket.is_empty() {
+        session.ensure_knows_site_settings("a bucket as a member").await?;
+    }
     if !spec.update_hosts.is_empty() {
         session.ensure_server_knows("a setting of a host name").await?;
     }
@@ -392,10 +403,12 @@ async fn remove(MemberSelection { pool, members, wait }: MemberSelection, sessio
     parse::ensure_unique(&members)?;
     let mut version = 0;
     for (removed_count, member) in members.iter().enumerate() {
-        if let Ok(target @ (Target::Group(..) | Target::Host(..))) = Target::parse(member) {
+        if let Ok(target @ (Target::Group(..) | Target::Host(..) | Target::Bucket(_))) = Target::parse(member)
+        {
             let remove_groups = Vec::from_iter(target.group());
             let remove_hosts = Vec::from_iter(target.host());
-            let spec = PoolSpec { remove_groups, remove_hosts, ..PoolSpec::default() };
+            let remove_bucket = target.bucket().unwrap_or_default().to_owned();
+            let spec = PoolSpec { remove_groups, remove_hosts, remove_bucket, ..PoolSpec::default() };
             version = change_groups(&pool, spec, session).await?;
             continue;
         }

@@ -1,24 +1,23 @@
 //! `photon lb policy`: L7 policies that route, redirect or reject matching requests.
 
 mod row;
+mod scope;
 
 use anyhow::Result;
 use clap::{ArgGroup, Args, Subcommand};
 use fiberlb_proto::v1::{
-    CreatePolicyRequest, DeletePolicyRequest, GetListenerRequest, GetPolicyRequest, ListPoliciesRequest,
-    Listener, ListenerProtocol, Policy, PolicyAction, PolicyRule, PolicyRules, PolicySpec,
-    UpdatePolicyRequest, WeightedPool,
+    CreatePolicyRequest, DeletePolicyRequest, ListPoliciesRequest, Listener, ListenerProtocol, Policy,
+    PolicyAction, PolicyRule, PolicyRules, PolicySpec, UpdatePolicyRequest, WeightedPool,
 };
 use photon_runtime::operator::NonInteractive;
-use tonic::Code;
 
-use self::row::PolicyRow;
+use self::{row::PolicyRow, scope::Scope};
 use super::{
     Session,
     change::{Change, NameArgs, State, Wait, WriteOptions},
     check_response,
     condition::condition,
-    listener, name_or_id,
+    listener,
     rewrite::RewriteArgs,
 };
 use crate::{failure::Misuse, outcome::report, question::confirm};
@@ -33,12 +32,12 @@ pub(super) enum PolicyCommand {
     Create(Create),
     /// List a listener's policies by position.
     List {
-        /// Listener name or ID, or a load balancer with a single listener.
+        /// Listener name or ID, a load balancer with a single listener, or a site for all its listeners.
         listener: String,
     },
     /// Show a policy.
     Show {
-        /// Listener name or ID.
+        /// Listener or site, by name or ID.
         listener: String,
         /// Policy name or ID.
         policy: String,
@@ -47,7 +46,7 @@ pub(super) enum PolicyCommand {
     Update(Update),
     /// Delete a policy. Asks for confirmation on a terminal.
     Delete {
-        /// Listener name or ID.
+        /// Listener or site, by name or ID.
         listener: String,
         /// Policy name or ID.
         policy: String,
@@ -63,7 +62,7 @@ pub(super) enum PolicyCommand {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("action").required(true))]
 pub(super) struct Create {
-    /// Listener name or ID, or a load balancer with a single listener.
+    /// Listener name or ID, a load balancer with a single listener, or a site for all its listeners.
     listener: String,
     /// Redirect to the same URL over HTTPS.
     #[arg(long, group = "action")]
@@ -80,7 +79,7 @@ pub(super) struct Create {
 /// Changes to a policy.
 #[derive(Debug, Args)]
 pub(super) struct Update {
-    /// Listener name or ID.
+    /// Listener or site, by name or ID.
     listener: String,
     /// Policy name or ID.
     policy: String,
@@ -155,55 +154,26 @@ pub(super) async fn run(command: PolicyCommand, session: &Session) -> Result<()>
         PolicyCommand::Create(args) => create(args, session).await,
         PolicyCommand::List { listener } => list(&listener, session).await,
         PolicyCommand::Show { listener, policy } => {
-            let project = session.project();
-            let listener = resolve_listener(&listener, false, session).await?.id;
-            let request = GetPolicyRequest { project, listener, policy: policy.clone() };
-            let response = session.client.policies().get_policy(session.request(request)).await;
-            show(check_response(response, || format!("policy {policy} cannot be shown"))?, session).await
+            let scope = Scope::resolve(&listener, false, session).await?;
+            show(scope.policy(&policy, session).await?, session).await
         }
         PolicyCommand::Update(args) => update(args, session).await,
         PolicyCommand::Delete { listener, policy, yes, write_options } => {
-            confirm(
-                &format!("This deletes policy {policy} of listener {listener}."),
-                yes,
-                NonInteractive::Done,
-            )?;
+            confirm(&format!("This deletes policy {policy} of {listener}."), yes, NonInteractive::Done)?;
             let project = session.project();
-            let listener = resolve_listener(&listener, false, session).await?.id;
-            let expected_version = write_options.if_version;
-            let request = DeletePolicyRequest { project, listener, policy: policy.clone(), expected_version };
+            let scope = Scope::resolve(&listener, false, session).await?;
+            let request = DeletePolicyRequest {
+                project,
+                whole_site: scope.is_site_policy(&policy, session).await?,
+                listener: scope.listener.id,
+                policy: policy.clone(),
+                expected_version: write_options.if_version,
+            };
             let response = session.client.policies().delete_policy(session.request(request)).await;
             let response = check_response(response, || format!("policy {policy} was not deleted"))?;
             session.wait_until_applied(response.version, &write_options.wait).await?;
             Ok(report(&format!("deleted {policy}"))?)
         }
-    }
-}
-
-/// Finds a listener by name or ID. A load balancer is accepted instead if it has exactly one listener or,
-/// with `http_only`, exactly one plain HTTP listener.
-async fn resolve_listener(reference: &str, http_only: bool, session: &Session) -> Result<Listener> {
-    let request = GetListenerRequest { project: session.project(), listener: reference.to_owned() };
-    let response = session.client.listeners().get_listener(session.request(request)).await;
-    let not_found = match response {
-        Err(status) if status.code() == Code::NotFound => status,
-        response => return check_response(response, || format!("could not find listener {reference}")),
-    };
-    let listeners = listener::list_all(session, reference).await.unwrap_or_default().into_iter();
-    let mut candidates: Vec<Listener> =
-        listeners.filter(|listener| !http_only || listener.protocol() == ListenerProtocol::Http).collect();
-    match (candidates.pop(), candidates.is_empty()) {
-        (Some(listener), true) => Ok(listener),
-        (Some(last), false) => {
-            let names: Vec<String> = candidates
-                .iter()
-                .chain([&last])
-                .map(|listener| name_or_id(&listener.name, &listener.id))
-                .collect();
-            Err(Misuse(format!("{reference} has several listeners; name one of: {}", names.join(", ")))
-                .into())
-        }
-        (None, _) => check_response(Err(not_found), || format!("could not find listener {reference}")),
     }
 }
 
@@ -226,8 +196,15 @@ async fn https_redirect_prefix(listener: &Listener, session: &Session) -> Result
 
 async fn create(args: Create, session: &Session) -> Result<()> {
     let Create { listener: name_or_id, to_https, name, settings, wait } = args;
-    let listener = resolve_listener(&name_or_id, to_https, session).await?;
+    let Scope { listener, is_site, is_alone } = Scope::resolve(&name_or_id, to_https, session).await?;
     let mut spec = PolicySpec { name, ..settings.spec() };
+    // A position on the only listener counts that listener's own policies too.
+    let whole_site = is_site && !(is_alone && spec.position.is_some());
+    if whole_site && spec.name.is_none() {
+        let policies = list_all(&listener.id, &name_or_id, session).await?;
+        let mut names = (1..=policies.len() + 1).map(|number| format!("policy-{number}"));
+        spec.name = names.find(|name| policies.iter().all(|policy| policy.name != *name));
+    }
     if to_https {
         if listener.protocol() == ListenerProtocol::TerminatedHttps {
             return Err(Misuse(format!("{name_or_id} is already HTTPS; name the HTTP listener")).into());
@@ -241,7 +218,7 @@ async fn create(args: Create, session: &Session) -> Result<()> {
     }
     let project = session.project();
     let id = listener.id;
-    let request = CreatePolicyRequest { project, listener: id, spec: Some(spec) };
+    let request = CreatePolicyRequest { project, listener: id, spec: Some(spec), whole_site };
     let response = session.client.policies().create_policy(session.request(request)).await;
     let policy = check_response(response, || format!("could not create a policy on {name_or_id}"))?;
     session.wait_until_applied(policy.version, &wait).await?;
@@ -249,13 +226,15 @@ async fn create(args: Create, session: &Session) -> Result<()> {
     session.ensure_nodes_support(&listener.load_balancer_id, &wait).await
 }
 
+async fn list_all(listener_id: &str, name: &str, session: &Session) -> Result<Vec<Policy>> {
+    let request = ListPoliciesRequest { project: session.project(), listener: listener_id.to_owned() };
+    let response = session.client.policies().list_policies(session.request(request)).await;
+    Ok(check_response(response, || format!("the policies of {name} cannot be listed"))?.policies)
+}
+
 async fn list(name_or_id: &str, session: &Session) -> Result<()> {
-    let project = session.project();
-    let listener = resolve_listener(name_or_id, false, session).await?.id;
-    let request = session.request(ListPoliciesRequest { project, listener });
-    let response = session.client.policies().list_policies(request).await;
-    let policies =
-        check_response(response, || format!("the policies of {name_or_id} cannot be listed"))?.policies;
+    let listener = Scope::resolve(name_or_id, false, session).await?.listener;
+    let policies = list_all(&listener.id, name_or_id, session).await?;
     Ok(session.output.rows(&rows(policies, session).await?)?)
 }
 
@@ -264,8 +243,11 @@ async fn update(args: Update, session: &Session) -> Result<()> {
     let Change { naming: NameArgs { name, description }, state, write_options } = change;
     let admin_state_up = state.map(State::admin_state_up);
     let spec = PolicySpec { name, description, admin_state_up, ..settings.spec() };
-    let listener = resolve_listener(&listener, false, session).await?;
+    let scope = Scope::resolve(&listener, false, session).await?;
+    let whole_site = scope.is_site_policy(&policy, session).await?;
+    let listener = scope.listener;
     let request = UpdatePolicyRequest {
+        whole_site,
         project: session.project(),
         listener: listener.id,
         policy: policy.clone(),

@@ -2,7 +2,7 @@
 
 use fiberlb_proto::v1::{
     Finding, HealthMonitor, InsertHeaders, Listener, LoadBalancer, Member, MemberGroup, MemberHost, Pool,
-    SessionPersistence,
+    SessionPersistence, SiteSettings,
 };
 use photon_runtime::output::Row;
 use serde::Serialize;
@@ -44,6 +44,48 @@ struct SiteFields {
     certificate_id: String,
     dns_names: Vec<String>,
     access_rules: Vec<String>,
+    settings: Option<SiteSettingsRow>,
+    policies: Vec<String>,
+    redirect_prefix: String,
+    previous_addresses: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct SiteSettingsRow {
+    replace_forwarded_headers: Option<bool>,
+    trusted_proxies: Vec<String>,
+    access_log: Option<bool>,
+    compression: Option<bool>,
+    timeout_client_data_ms: Option<u64>,
+    timeout_client_pause_ms: Option<u64>,
+    timeout_member_connect_ms: Option<u64>,
+    timeout_member_data_ms: Option<u64>,
+    timeout_tunnel_ms: Option<u64>,
+    request_body_limit: Option<u64>,
+}
+
+impl From<SiteSettings> for SiteSettingsRow {
+    fn from(settings: SiteSettings) -> Self {
+        Self {
+            replace_forwarded_headers: settings.replace_forwarded_headers,
+            trusted_proxies: settings.trusted_proxies.unwrap_or_default().cidrs,
+            access_log: settings.access_log,
+            compression: settings.compression,
+            timeout_client_data_ms: settings.timeout_client_data_ms,
+            timeout_client_pause_ms: settings.timeout_client_pause_ms,
+            timeout_member_connect_ms: settings.timeout_member_connect_ms,
+            timeout_member_data_ms: settings.timeout_member_data_ms,
+            timeout_tunnel_ms: settings.timeout_tunnel_ms,
+            request_body_limit: settings.request_body_limit,
+        }
+    }
+}
+
+impl BalancerRow {
+    /// The URL to which a site redirects all requests.
+    pub(super) fn redirect(&self) -> Option<&str> {
+        self.site.as_ref().map(|site| site.redirect_prefix.as_str()).filter(|prefix| !prefix.is_empty())
+    }
 }
 
 impl From<LoadBalancer> for BalancerRow {
@@ -63,6 +105,10 @@ impl From<LoadBalancer> for BalancerRow {
                 certificate_id: site.certificate_id,
                 dns_names: site.dns_names,
                 access_rules: site.access_rules,
+                settings: site.settings.map(SiteSettingsRow::from),
+                policies: site.policies,
+                redirect_prefix: site.redirect_prefix,
+                previous_addresses: site.previous_addresses,
             }),
             version: balancer.version,
             created_unix_ms: balancer.created_unix_ms,
@@ -112,6 +158,8 @@ pub(super) struct ListenerRow {
     kernel_path: &'static str,
     connection_limit: u32,
     timeout_client_data_ms: u64,
+    timeout_client_pause_ms: u64,
+    compression: bool,
     timeout_member_connect_ms: u64,
     timeout_member_data_ms: u64,
     timeout_tunnel_ms: u64,
@@ -152,6 +200,8 @@ impl From<Listener> for ListenerRow {
             tls: listener.tls.map(ListenerTlsRow::from),
             connection_limit: listener.connection_limit,
             timeout_client_data_ms: listener.timeout_client_data_ms,
+            timeout_client_pause_ms: listener.timeout_client_pause_ms,
+            compression: listener.compression,
             timeout_member_connect_ms: listener.timeout_member_connect_ms,
             timeout_member_data_ms: listener.timeout_member_data_ms,
             timeout_tunnel_ms: listener.timeout_tunnel_ms,
@@ -302,6 +352,7 @@ pub(super) struct PoolRow {
     tls: Option<PoolTlsRow>,
     groups: Vec<GroupRow>,
     hosts: Vec<HostRow>,
+    pub(super) bucket: String,
     fail_open: bool,
     close_on_down: bool,
     version: u64,
@@ -347,6 +398,7 @@ impl From<Pool> for PoolRow {
                 .into_iter()
                 .map(|MemberHost { host, protocol_port }| HostRow { host, protocol_port })
                 .collect(),
+            bucket: pool.bucket,
             fail_open: pool.fail_open,
             close_on_down: pool.close_on_down,
             version: pool.version,

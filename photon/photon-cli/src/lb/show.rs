@@ -149,6 +149,21 @@ impl BalancerView {
             table.extend(self.status_rows(&self.listener_label(listener), &pool, findings));
         }
         for PoolView { pool, members } in &self.pools {
+            let row = |what: String, why: &str| StatusRow {
+                what,
+                pool: pool.display_name(),
+                traffic: true,
+                why: why.to_owned(),
+                machines: String::new(),
+            };
+            if let Some(prefix) = self.load_balancer.redirect() {
+                table.push(row(prefix.to_owned(), "the site redirects all requests"));
+                break;
+            }
+            if !pool.bucket.is_empty() {
+                table.push(row(format!("bucket:{}", pool.bucket), "its objects are read for each request"));
+                continue;
+            }
             if members.is_empty() {
                 table.push(self.empty_pool_row(pool));
             }

@@ -1,39 +1,25 @@
 //! `photon lb site`: HTTPS sites on shared ports.
 //!
-//! A site is a load balancer whose listeners share their host names, certificate and access rules, so all
+//! A site is a load balancer whose listeners share their names, certificate, settings and rules, so all
 //! other `photon lb` commands work on it.
 
-use std::{collections::BTreeSet, net::IpAddr, path::PathBuf};
+use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
+use clap::{ArgGroup, Args, Subcommand, builder::NonEmptyStringValueParser};
 use fiberlb_proto::v1::{
-    CompareType, DeleteCertificateRequest, DeleteLoadBalancerRequest, GetCertificateRequest, HostNames,
-    LoadBalancerSpec, PolicyRule, PolicyRules, PolicySpec, PoolSpec, RuleType, SiteSpec,
+    CreateSiteRequest, DeleteCertificateRequest, DeleteLoadBalancerRequest, GetCertificateRequest, HostNames,
+    ListPublicAddressesRequest, SiteDefinition,
 };
 use photon_runtime::{operator::NonInteractive, output::Row};
 use serde::Serialize;
 use tonic::Code;
 
-use super::{
-    Session,
-    acme::ChallengeArgs,
-    balancer,
-    change::Wait,
-    check::CheckArgs,
-    check_response,
-    client_options::WebOptions,
-    https::Identity,
-    listener,
-    lists::replacement,
-    name_or_id,
-    parse::{self, Port},
-    target::{self, Target},
-    tls::PoolTlsArgs,
-    transport::{self, BackendProtocol},
-};
+use self::options::SiteOptions;
+use super::{Session, balancer, change::Wait, check_response, listener, name_or_id};
 use crate::{outcome::report, question::confirm};
 
+mod options;
 mod update;
 
 /// The description that marks a certificate for deletion with its last site.
@@ -46,8 +32,8 @@ pub(super) enum SiteCommand {
     Add(Box<Add>),
     /// List sites.
     List,
-    /// Change a site's host names, certificate or DNS names on all its listeners.
-    Update(update::Update),
+    /// Change a site with all its listeners, without a gap. Omitted options keep their values.
+    Update(Box<update::Update>),
     /// Make a load balancer with host names a site, so that new listeners get its names and access rules.
     Adopt {
         /// Load balancer name or ID.
@@ -69,49 +55,21 @@ pub(super) enum SiteCommand {
 }
 
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("content").args(["members", "redirect"]).required(true).multiple(true))]
 pub(super) struct Add {
     /// Host names, e.g. shop.example or '*.shop.example'.
     #[arg(value_name = "HOST", value_delimiter = ',', required = true, value_parser = NonEmptyStringValueParser::new())]
     hosts: Vec<String>,
-    /// Backend server, as for `photon lb create`. Repeatable or comma-separated.
-    #[arg(long = "member", value_name = "ADDRESS:PORT", value_parser = Target::parse, value_delimiter = ',', required = true)]
-    members: Vec<Target>,
-    /// Name of the load balancer, pool and certificate. Default: the first host name.
-    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
-    name: Option<String>,
-    /// An existing certificate's name, or a PEM file. Default: order one by ACME.
-    #[arg(long, value_name = "NAME|FILE")]
-    certificate: Option<String>,
-    /// Private key file. Default: the key in the certificate file.
-    #[arg(long, value_name = "FILE", requires = "certificate")]
-    key: Option<PathBuf>,
-    #[command(flatten)]
-    challenge: ChallengeArgs,
-    /// Name in a `photon dns` zone of the project that resolves to the site. Repeatable or comma-separated.
-    #[arg(long = "dns-name", value_name = "NAME", value_delimiter = ',')]
-    dns_names: Vec<String>,
-    /// Backend protocol: http, or h2 for gRPC servers. Default: h2 with `--check grpc`, otherwise http.
-    #[arg(long, value_enum, ignore_case = true, hide_possible_values = true)]
-    protocol: Option<BackendProtocol>,
     /// Do not listen on port 80.
     #[arg(long)]
     https_only: bool,
-    /// Listen only on this address, which other sites may have too. Operators only. Default: all addresses of
-    /// every node.
-    #[arg(long, value_name = "IP")]
-    address: Option<IpAddr>,
-    /// Accept forwarding headers from this CIDR, such as a CDN's. Repeatable or comma-separated.
-    #[arg(long = "trusted-proxy", value_name = "CIDR", value_delimiter = ',')]
-    trusted_proxies: Vec<String>,
     /// Log each request; see `photon lb logs`.
     #[arg(long)]
     access_log: bool,
     #[command(flatten)]
     wait: Wait,
-    #[command(flatten, next_help_heading = "Health checks")]
-    check: CheckArgs,
-    #[command(flatten, next_help_heading = "TLS with members")]
-    tls: PoolTlsArgs,
+    #[command(flatten)]
+    options: SiteOptions,
 }
 
 #[derive(Debug, Serialize)]
@@ -142,79 +100,37 @@ pub(super) async fn run(command: SiteCommand, session: &Session) -> Result<()> {
     match command {
         SiteCommand::Add(options) => add(*options, session).await,
         SiteCommand::List => list(session).await,
-        SiteCommand::Update(options) => update::run(options, session).await,
+        SiteCommand::Update(options) => update::run(*options, session).await,
         SiteCommand::Adopt { site } => update::adopt(&site, session).await,
         SiteCommand::Remove { site, yes, wait } => remove(&site, yes, &wait, session).await,
     }
 }
 
-async fn add(options: Add, session: &Session) -> Result<()> {
-    parse::ensure_unique(&options.members)?;
-    let name = options.name.unwrap_or_else(|| options.hosts[0].trim_end_matches('.').to_ascii_lowercase());
-    let numbers: &[u16] = if options.https_only { &[443] } else { &[443, 80] };
-    let ports: Vec<Port> = numbers.iter().map(|&number| Port { number, protocol: None }).collect();
-    let mut listeners: Vec<_> =
-        ports.iter().map(|port| transport::listener_spec(*port, &name, &ports)).collect();
-    options.challenge.ensure_supported(session).await?;
-    let identity = Identity::for_hosts(options.certificate, options.key, &options.hosts, options.challenge);
-    let uses_acme = identity.uses_acme();
-    let mut certificate = identity.apply(&name, &ports, &mut listeners)?;
-    if let Some(certificate) = &mut certificate {
-        certificate.description = Some(SITE_CERTIFICATE.to_owned());
+impl Session {
+    /// Fails if the server is too old for `feature`, which came with the calls for sites.
+    pub(super) async fn ensure_knows_site_settings(&self, feature: &str) -> Result<()> {
+        let request = self.request(ListPublicAddressesRequest {});
+        let response = self.client.address_pools().list_public_addresses(request).await;
+        let is_older = response.is_err_and(|status| status.code() == Code::Unimplemented);
+        ensure!(!is_older, "{feature} needs a newer FiberLB; upgrade all nodes first");
+        Ok(())
     }
-    let site = SiteSpec {
-        host_names: Some(HostNames { names: options.hosts.clone() }),
-        certificate: listeners.iter().find_map(|listener| listener.default_certificate.clone()),
-        dns_names: replacement(&options.dns_names).map(|names| HostNames { names }),
-    };
-    let web = WebOptions {
-        hosts: options.hosts,
-        replace_forwarded_headers: Some(true),
-        trusted_proxies: options.trusted_proxies,
-    };
-    web.ensure_supported(session).await?;
-    for listener in &mut listeners {
-        web.apply(listener);
-        listener.access_log = Some(options.access_log);
-        if listener.default_certificate.is_none() {
-            listener.policies.push(https_redirect());
-        }
-    }
-    let pool = PoolSpec {
-        name: Some(name.clone()),
-        protocol: BackendProtocol::to_proto(options.protocol.or_else(|| options.check.implied_protocol())),
-        fail_open: options.check.fail_open,
-        close_on_down: options.check.close_on_down,
-        health_monitor: Some(options.check.spec()),
-        tls: options.tls.spec(),
-        ..target::pool(&options.members)
-    };
-    let spec = LoadBalancerSpec {
-        name: Some(name),
-        vip_address: options.address.map(|address| address.to_string()),
-        site: Some(site),
-        listeners,
-        pools: vec![pool],
-        certificates: certificate.into_iter().collect(),
-        ..LoadBalancerSpec::default()
-    };
-    balancer::submit(spec, uses_acme, options.wait, session).await
 }
 
-pub(crate) fn https_redirect() -> PolicySpec {
-    let any_path = PolicyRule {
-        r#type: RuleType::Path.into(),
-        compare_type: CompareType::StartsWith.into(),
-        value: "/".to_owned(),
-        ..PolicyRule::default()
+async fn add(args: Add, session: &Session) -> Result<()> {
+    let Add { hosts, https_only, access_log, wait, options } = args;
+    let definition = options.definition(true, Some(access_log))?;
+    session.ensure_knows_site_settings("adding a site with this version of photon").await?;
+    let name = definition.name.clone().unwrap_or_else(|| hosts[0].trim_end_matches('.').to_ascii_lowercase());
+    let uses_acme = definition.new_certificate.as_ref().is_some_and(|certificate| certificate.acme.is_some());
+    let spec = SiteDefinition {
+        host_names: Some(HostNames { names: hosts }),
+        https_only: Some(https_only),
+        ..definition
     };
-    PolicySpec {
-        name: Some("to-https".to_owned()),
-        redirect_prefix: Some("https://{host}".to_owned()),
-        redirect_http_code: Some(308),
-        rules: Some(PolicyRules { rules: vec![any_path] }),
-        ..PolicySpec::default()
-    }
+    let request = CreateSiteRequest { project: session.project(), spec: Some(spec), no_wait: wait.no_wait };
+    let response = session.client.load_balancers().create_site(session.request(request)).await;
+    balancer::finish_creation(&name, response, uses_acme, wait, session).await
 }
 
 async fn list(session: &Session) -> Result<()> {

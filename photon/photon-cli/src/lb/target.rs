@@ -1,10 +1,11 @@
-//! The command-line syntax for members: an address, a host name or a guest.
+//! The command-line syntax for members: an address, a host name, a guest or a bucket.
 
 use std::{fmt, net::SocketAddr};
 
 use fiberlb_proto::v1::{Member, MemberGroup, MemberHost, MemberSpec, PoolSpec};
 
 use super::parse;
+use crate::failure::Misuse;
 
 /// A member, or a group of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,17 +16,25 @@ pub(crate) enum Target {
     Port(String, u16),
     Group(String, u16),
     Host(String, u16),
+    Bucket(String),
 }
 
 impl Target {
-    /// Reads `ADDRESS:PORT`, `HOST:PORT`, `ADDRESS:PORT@SUBNET`, `instance:NAME:PORT`, `port:NAME:PORT` or
-    /// `group:NAME:PORT`.
+    /// Reads `ADDRESS:PORT`, `HOST:PORT`, `ADDRESS:PORT@SUBNET`, `instance:NAME:PORT`, `port:NAME:PORT`,
+    /// `group:NAME:PORT` or `bucket:NAME`.
     pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
         let (kind, rest) = text.split_once(':').unwrap_or_default();
         let variant = match (kind.to_ascii_lowercase().as_str(), text.split_once('@')) {
             ("instance", _) => Self::Instance,
             ("port", _) => Self::Port,
             ("group", _) => Self::Group,
+            ("bucket", _) if rest.is_empty() || rest.contains([':', '/']) => {
+                return Err("expected only the name of a bucket, such as bucket:www");
+            }
+            // With a port, it is the host of that name.
+            ("bucket", _) if rest.parse::<u16>().is_err() => {
+                return Ok(Self::Bucket(rest.to_ascii_lowercase()));
+            }
             (_, Some((_, ""))) => return Err("the subnet is missing, as in 10.0.0.5:8080@shop"),
             (_, Some((address, subnet))) => {
                 return Ok(Self::InSubnet(parse::member(address)?, subnet.to_owned()));
@@ -45,7 +54,7 @@ impl Target {
         }
     }
 
-    /// Returns the member spec, or `None` for a group or host name.
+    /// Returns the member spec, or `None` for a group, host name or bucket.
     pub(crate) fn member(&self) -> Option<MemberSpec> {
         let with_port = |port: u16| MemberSpec { protocol_port: Some(port.into()), ..MemberSpec::default() };
         let with_address = |address: SocketAddr| MemberSpec {
@@ -57,7 +66,7 @@ impl Target {
             Self::InSubnet(address, subnet) => MemberSpec { subnet, ..with_address(address) },
             Self::Instance(instance, number) => MemberSpec { instance, ..with_port(number) },
             Self::Port(port, number) => MemberSpec { port, ..with_port(number) },
-            Self::Group(..) | Self::Host(..) => return None,
+            Self::Group(..) | Self::Host(..) | Self::Bucket(_) => return None,
         })
     }
 
@@ -71,6 +80,12 @@ impl Target {
     pub(super) fn host(&self) -> Option<MemberHost> {
         let Self::Host(host, port) = self.clone() else { return None };
         Some(MemberHost { host, protocol_port: port.into() })
+    }
+
+    /// Returns the name if this is a bucket.
+    pub(crate) fn bucket(&self) -> Option<&str> {
+        let Self::Bucket(name) = self else { return None };
+        Some(name)
     }
 
     /// Whether this is the guest or host name that a member was added as.
@@ -93,7 +108,17 @@ impl fmt::Display for Target {
             Self::Port(name, port) => write!(f, "port:{name}:{port}"),
             Self::Host(name, port) => write!(f, "{name}:{port}"),
             Self::Group(name, port) => write!(f, "group:{name}:{port}"),
+            Self::Bucket(name) => write!(f, "bucket:{name}"),
         }
+    }
+}
+
+/// Fails if a member is repeated, or if a bucket is not the only one.
+pub(super) fn ensure_compatible(targets: &[Target]) -> anyhow::Result<()> {
+    parse::ensure_unique(targets)?;
+    match targets.iter().find(|target| target.bucket().is_some()) {
+        Some(bucket) if targets.len() > 1 => Err(Misuse(format!("{bucket} must be the only member")).into()),
+        _ => Ok(()),
     }
 }
 
@@ -103,6 +128,7 @@ pub(super) fn pool(targets: &[Target]) -> PoolSpec {
         members: targets.iter().filter_map(Target::member).collect(),
         add_hosts: targets.iter().filter_map(Target::host).collect(),
         add_groups: targets.iter().filter_map(Target::group).collect(),
+        bucket: targets.iter().find_map(Target::bucket).unwrap_or_default().to_owned(),
         ..PoolSpec::default()
     }
 }

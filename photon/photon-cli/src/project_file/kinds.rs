@@ -9,6 +9,7 @@ pub(super) mod firewall;
 pub(super) mod instance;
 pub(super) mod listener;
 pub(super) mod network;
+pub(super) mod site;
 pub(super) mod storage;
 
 use std::{collections::BTreeMap, sync::LazyLock};

@@ -17,7 +17,9 @@ use super::{
     json::Json as _,
     objects,
     plan::{Action, Plan, Step},
-    read, secret_file,
+    read,
+    resource::of_kind,
+    secret_file,
     wire::Service,
 };
 use crate::{
@@ -47,7 +49,7 @@ const OTHER_SETTINGS: [&str; 9] = [
 
 pub(super) async fn run(plan: &Plan<'_>, cloud: &Cloud) -> Result<()> {
     let mut secrets = Secrets::new();
-    let mut runner = Runner { cloud, versions: BTreeMap::new(), orders: Vec::new() };
+    let mut runner = Runner { cloud, versions: BTreeMap::new(), orders: unissued_certificates(plan) };
     for (index, step) in plan.steps.iter().enumerate() {
         let title = format!("{} {}", step.action.verb(), step.resource.id);
         remark(&format!("[{}/{}] {title}", index + 1, plan.steps.len()));
@@ -60,6 +62,14 @@ pub(super) async fn run(plan: &Plan<'_>, cloud: &Cloud) -> Result<()> {
         }
     }
     Box::pin(runner.finish()).await
+}
+
+/// Returns the certificates that an earlier run ordered in vain, unless this one changes them.
+fn unissued_certificates(plan: &Plan<'_>) -> Vec<Value> {
+    let declared = of_kind(&plan.file.resources, "certificate", "").into_iter();
+    let unchanged = declared.filter(|resource| plan.steps.iter().all(|step| step.resource.id != resource.id));
+    let rows = unchanged.filter_map(|resource| Some(&plan.state.resources.get(&resource.id)?.row));
+    rows.filter(|row| row["acme"]["placeholder"] == true).map(|row| json!({ "id": row["id"] })).collect()
 }
 
 /// A member vanishes with its port, and an instance's earlier deletion may complete at any time.
@@ -106,6 +116,9 @@ impl Runner<'_> {
             let response = Box::pin(self.call(job, call, &declaration)).await?;
             let latest = self.versions.entry(service).or_default();
             *latest = response["version"].number().max(response["rules"][0]["version"].number()).max(*latest);
+            for warning in response["warnings"].texts() {
+                remark(&format!("warning: {warning}"));
+            }
             self.orders.extend(orders_certificate.then(|| response.clone()));
             responses.push(response);
         }
@@ -233,11 +246,11 @@ impl Runner<'_> {
             self.cloud.session(PrismNet::from_context)?.wait_until_applied(*version, &wait).await?;
         }
         if let Some(version) = self.versions.get(&Service::FiberLb) {
+            self.cloud.session(FiberLb::from_context)?.wait_until_applied(*version, &wait).await?;
+        }
+        for order in &self.orders {
             let session = self.cloud.session(FiberLb::from_context)?;
-            session.wait_until_applied(*version, &wait).await?;
-            for order in &self.orders {
-                session.wait_until_issued(order["id"].text(), order["fingerprint"].text()).await?.1?;
-            }
+            session.wait_until_issued(order["id"].text(), order["fingerprint"].text()).await?.1?;
         }
         Ok(())
     }

@@ -15,6 +15,7 @@ use super::{
         firewall::{EGRESS, RULE},
         listener::{LISTENER, POLICY, is_web},
         network::SUBNET,
+        site::{self, HTTPS_REDIRECT},
         storage::{instance_key, keys_in_user_data},
     },
     resource::{Id, Mistakes, Resource, Resources, of_kind, suggestion},
@@ -22,7 +23,7 @@ use super::{
     wire::Service::FiberLb,
 };
 use crate::{
-    lb::{acme::ChallengeArgs, https::Identity, parse, site::https_redirect, transport},
+    lb::{acme::ChallengeArgs, https::Identity, parse, target::Target, transport},
     net::subnet::default_name,
 };
 
@@ -187,7 +188,19 @@ fn expand_site(mut site: Resource, declared: &Resources) -> Result<(Resource, Ve
     if site.values["check"] == "grpc" {
         values["protocol"] = "h2".into();
     }
+    if site.values["redirect"].is_string() {
+        values["site-redirect"] = site.take("redirect");
+    }
+    let mut members = of_kind(declared, MEMBER.name, &name).into_iter();
+    if members.any(|member| Target::parse(&member.id.name).is_ok_and(|target| target.bucket().is_some())) {
+        values["compression"] = true.into();
+    }
     values.put("", site.values.clone());
+    for (own, field) in site::settings() {
+        if let Some(value) = values.get(field.key).cloned() {
+            values[own.key] = value;
+        }
+    }
     let mut balancer = site.derive(&LOAD_BALANCER, "", &name, values);
     for (key, original) in
         [("site-host", "host"), ("site-certificate", "certificate"), ("site-dns-name", "dns-name")]
@@ -196,9 +209,8 @@ fn expand_site(mut site: Resource, declared: &Resources) -> Result<(Resource, Ve
     }
     parts.extend(expand_balancer(&mut balancer, declared)?);
     if has_http {
-        let spec = https_redirect();
-        let values = json!({ "to-prefix": spec.redirect_prefix, "code": spec.redirect_http_code });
-        parts.push(site.derive(&POLICY, &format!("{name}-80"), spec.name(), values));
+        let values = json!({ "to-prefix": "https://{host}", "code": 308 });
+        parts.push(site.derive(&POLICY, &format!("{name}-80"), HTTPS_REDIRECT, values));
     }
     Ok((balancer, parts))
 }

@@ -22,7 +22,7 @@ pub(crate) const SERVICES: [(&str, &[u8]); 8] = [
     ("prismnet", prismnet_proto::FILE_DESCRIPTOR_SET),
 ];
 /// Server-to-server gRPC services, which the documents omit.
-const INTERNAL_SERVICES: [&str; 18] = [
+const INTERNAL_SERVICES: [&str; 19] = [
     "photon.cloud.v1.AuditPeers",
     "photon.cloud.v1.BackupTargetRequests",
     "photon.cloud.v1.PortProbes",
@@ -33,6 +33,7 @@ const INTERNAL_SERVICES: [&str; 18] = [
     "photon.lightningstor.v1.PeerReports",
     "photon.lightningstor.v1.SystemKeys",
     "photon.lightningstor.v1.Peers",
+    "photon.lightningstor.v1.SiteObjects",
     "photon.plasmavmc.v1.Copies",
     "photon.plasmavmc.v1.DiskArchives",
     "photon.plasmavmc.v1.Replicas",

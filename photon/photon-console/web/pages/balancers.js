@@ -16,6 +16,7 @@ import { BalancerHealth, balancerHealth } from "./balancers/health.js";
 import { LISTENER_FIELDS, listenerPort, Listeners, listenerSpec } from "./balancers/listeners.js";
 import { createPool, MEMBER_FIELDS, memberOperand, memberSpec, Pool } from "./balancers/pools.js";
 import { sharingFlags } from "./balancers/sharing.js";
+import { createSite, editSite } from "./balancers/sites.js";
 import { accessLog, trafficCharts } from "./balancers/traffic.js";
 import { Why } from "./balancers/why.js";
 import { missingZoneFixes } from "./dns.js";
@@ -89,8 +90,8 @@ const Balancers = () =>
     ([rows, listeners]) =>
       table(rows, {
         noun: "load balancers",
-        empty: "Create a load balancer to publish instances. For HTTPS, add a certificate first.",
-        actions: [createBalancer],
+        empty: "Create a site to publish instances or a bucket over HTTPS, or a load balancer for other ports.",
+        actions: [createSite, createBalancer],
         columns: {
           Name: (row) => link(nameOf(row), "balancers/balancer", { id: row.id }),
           Health: (row) => html`<${BalancerHealth} balancer=${row} />`,
@@ -109,14 +110,15 @@ const Balancers = () =>
 /** @type {Page} */
 const Balancer = ({ id }) =>
   live(
-    () => lb.call("LoadBalancers/GetLoadBalancerStatus", { load_balancer: id }),
-    (status) => {
+    () => Promise.all([lb.call("LoadBalancers/GetLoadBalancerStatus", { load_balancer: id }), lb.list("Certificates/ListCertificates")]),
+    ([status, certificates]) => {
       const { load_balancer, listeners, pools, problems } = status;
+      const ownListeners = listeners.flatMap(({ listener }) => listener ?? []);
       return (
         load_balancer && [
           heading(
             nameOf(load_balancer),
-            [editBalancer(load_balancer), createPool(load_balancer), deleteBalancer(load_balancer)],
+            [editSite(load_balancer, ownListeners, certificates), editBalancer(load_balancer), createPool(load_balancer), deleteBalancer(load_balancer)],
             [badge(...balancerHealth(status)), mono(load_balancer.dns_name || load_balancer.vip_address)],
           ),
           warningBanners(problems),

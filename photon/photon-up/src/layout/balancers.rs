@@ -27,13 +27,14 @@ impl Balancer {
 impl Layout {
     pub(super) fn balancer_config(&self, balancer: Balancer) -> String {
         format!(
-            "data_dir = {}\nsealing_keys_file = {}\n{}{}{}\n{}\n[metadata]\n{}\n[node]\nname = \"{}\"\nworkers = {}\n\n\
+            "data_dir = {}\nsealing_keys_file = {}\n{}{}{}{}\n{}\n[metadata]\n{}\n[node]\nname = \"{}\"\nworkers = {}\n\n\
              [octavia]\n{}{}",
             toml_path(&self.folder.join(balancer.name())),
             toml_path(&self.sealing_keys()),
             self.api_setting("dns_api", self.dns.map(|dns| dns.port)),
             self.api_setting("networks_api", self.nets.first().map(|net| net.port)),
             self.api_setting("instances_api", self.hosts.first().map(|host| host.port)),
+            self.api_setting("storage_api", self.storage.first().map(|storage| storage.port)),
             self.common_sections("fiberlb", &balancer.id.to_string(), balancer.port, balancer.admin_port),
             self.metadata_settings("fiberlb"),
             self.node_name(balancer.id),

@@ -16,6 +16,8 @@ use crate::{
     metadata::{keys::Kind, records::FloatingIpRecord},
 };
 
+const DNS_NAME_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+
 impl Api {
     async fn with_checked_name(
         &self,
@@ -31,6 +33,17 @@ impl Api {
             *name = result.or_else(|refusal| dry_run::excuse_dns_name(name, refusal))?;
         }
         Ok(spec)
+    }
+
+    /// Waits for a limited time until FlashDNS serves the name that `spec` gives.
+    async fn wait_for_dns_name(&self, spec: &FloatingIpSpec) {
+        if spec.dns_name().is_empty() || dry_run::is_active() {
+            return;
+        }
+        let mut names = photon_addresses::dns::ResourceNames::default();
+        names.add(spec.dns_name(), "floating IP", "", None, []);
+        self.dns.wake();
+        self.dns.wait_until_served(&names, false, DNS_NAME_TIMEOUT).await;
     }
 
     /// Returns the DNS names of floating IPs to publish. Only the first live node publishes them, and only
@@ -62,6 +75,7 @@ impl FloatingIps for Api {
         let spec = self.with_checked_name(&caller, require_spec(spec)?).await?;
         let change = CreateFloatingIp { spec: &spec };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
+        self.wait_for_dns_name(&spec).await;
         Ok(Response::new(wire::floating_ip(Stored { project, id, version, record })))
     }
 
@@ -102,6 +116,7 @@ impl FloatingIps for Api {
         let spec = self.with_checked_name(&caller, require_spec(spec)?).await?;
         let change = UpdateFloatingIp { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
+        self.wait_for_dns_name(&spec).await;
         Ok(Response::new(wire::floating_ip(Stored { project, id, version, record })))
     }
 

@@ -61,9 +61,10 @@ pub(super) use self::{
     public_site::{
         acme_dns_01_validates_private_and_aliased_names,
         acme_http_01_passes_redirects_rules_and_shared_ports,
-        basic_auth_and_body_limits_hold_under_a_password_flood, forward_auth_cannot_be_bypassed,
-        host_names_logs_and_reloads_work_on_two_nodes,
-        public_site_has_a_wildcard_certificate_rewrites_and_an_access_log,
+        basic_auth_and_body_limits_hold_under_a_password_flood, bucket_is_served_as_a_site,
+        forward_auth_cannot_be_bypassed, host_names_logs_and_reloads_work_on_two_nodes,
+        project_file_changes_a_site_in_place,
+        public_site_has_a_wildcard_certificate_rewrites_and_an_access_log, site_options_change_under_load,
         site_stays_up_through_ordinary_changes,
     },
     rules::policies_route_requests_and_sessions_persist,

@@ -60,3 +60,27 @@ fn rule_must_name_a_served_host() {
         assert!(ensure_hosts_served(&rule("office", &[host]), &[]).is_ok());
     }
 }
+
+#[test]
+fn listener_follows_only_the_settings_that_it_shared() {
+    let mut record = listener(&[], &[]);
+    let shared = SiteSettings::of(&record);
+    let changed = SiteSettings { access_log: true, member_data_timeout_ms: 9_000, ..shared.clone() };
+    let before = SiteRecord { settings: Some(shared), ..SiteRecord::default() };
+    let after = SiteRecord { settings: Some(changed), ..SiteRecord::default() };
+    record.member_data_timeout_ms = 1_000;
+
+    follow_site(&before, &after, &mut record);
+
+    assert!(record.handling.access_log);
+    assert_eq!(record.member_data_timeout_ms, 1_000);
+}
+
+#[test]
+fn site_takes_only_the_settings_of_all_listeners() {
+    let stored = SiteSettings::of(&listener(&[], &[]));
+    let logging = SiteSettings { access_log: true, ..stored.clone() };
+    let compressing = SiteSettings { compresses: true, ..logging.clone() };
+
+    assert_eq!(stored.with_common(&[compressing.clone(), logging.clone(), compressing]), logging);
+}

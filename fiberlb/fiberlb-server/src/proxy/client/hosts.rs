@@ -21,7 +21,10 @@ impl Client {
             return None;
         }
         let host = request.host;
-        let listener = self.guard.frontend().router().as_ref()?.select(host)?;
+        // A PROXY header could name any address.
+        let at_address =
+            self.worker.routers.borrow().get(&self.server).filter(|_| self.proxy.is_none()).cloned();
+        let listener = at_address.or_else(|| self.guard.frontend().router().clone())?.select(host)?;
         let frontend = self.worker.frontend(listener)?;
         let listener = &frontend.route().listener;
         let is_plaintext = self.tls_audience.is_none() && listener.tls.is_none() && !listener.is_tcp;

@@ -1,8 +1,9 @@
 //! Routes requests by policy, and adds forwarding headers.
 
-use std::{io, net::IpAddr, rc::Rc, sync::Arc};
+use std::{io, net::IpAddr, rc::Rc, sync::Arc, time::Duration};
 
 use fiberlb_http::{Request, Scheme, Version};
+use tokio::time::{Instant, sleep};
 
 use super::{Client, Next, PendingLogins, PendingRequest};
 use crate::{
@@ -12,6 +13,8 @@ use crate::{
     metadata::handling::{RewriteRecord, WeightedPoolRecord},
     proxy::{Failure, frontend::Route, upload::Upload},
 };
+
+const FIRST_CHECK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A response that the proxy generates instead of forwarding the request.
 pub(super) struct LocalReply<R = LocalResponse> {
@@ -99,9 +102,8 @@ impl Client {
         // Only now, so that the access log shows which request was too large.
         let upload = upload?;
         let decision = self.route_request(request, client.ip(), &listener_route).and_then(|routing| {
-            let rules = handling.access_rules.as_ref();
-            let logins = rules.map(|rules| rules.check(request, client.ip(), routing.1.as_deref()));
-            Ok((routing, logins.transpose()?))
+            let logins = handling.check_access_rules(request, client.ip(), routing.1.as_deref())?;
+            Ok((routing, logins))
         });
         let ((route, rewrite), logins) = match decision {
             Ok(decision) => decision,
@@ -112,12 +114,11 @@ impl Client {
         };
         self.login.observe(request);
         let mut pending = PendingRequest { rewrite, ..PendingRequest::new(route, request) };
-        match logins.filter(|logins| !logins.is_empty()) {
-            None => self.dispatch(request, upload, &mut pending),
-            Some(logins) => {
-                let logins = PendingLogins::new(logins, listener_route, request, &self.head_edits(&pending));
-                pending.logins = Some(Box::new(logins));
-            }
+        if logins.is_empty() {
+            self.dispatch(request, upload, &mut pending);
+        } else {
+            let logins = PendingLogins::new(logins, listener_route, request, &self.head_edits(&pending));
+            pending.logins = Some(Box::new(logins));
         }
         Ok(pending)
     }
@@ -140,6 +141,21 @@ impl Client {
             pending.upstream = Some(pending.new_attempt(member, transport, upload, true));
         } else {
             pending.next_member = Some(member);
+        }
+    }
+
+    /// Holds a request while the pool's members are new, and it may not use them before their first check.
+    pub(super) async fn wait_for_first_check(&self, pending: &mut PendingRequest) {
+        let listener = &pending.route.listener;
+        let Some(pool) = &listener.pool else { return };
+        let deadline = Instant::now() + listener.member_connect_timeout;
+        loop {
+            let may_get_member = pool.members.awaits_first_check() && Instant::now() < deadline;
+            pending.next_member = pending.route.select_member(self.address, pending.session, &[]);
+            if pending.next_member.is_some() || !may_get_member {
+                return;
+            }
+            sleep(FIRST_CHECK_POLL_INTERVAL).await;
         }
     }
 

@@ -34,7 +34,7 @@ use crate::{
         connection_limit::ConnectionPermit,
         failure::Failure,
         frontend::ConnectionGuard,
-        http2::{Budget, ClientStream, Http2Transport, TrailerCounts, server_builder},
+        http2::{Budget, ClientStream, Http2Transport, TrailerCounts, grow_windows, server_builder},
         timer::Timer,
         transport::Transport,
     },
@@ -67,6 +67,7 @@ struct StreamAcceptor {
     timer: Timer,
     /// A GOAWAY has been sent.
     is_draining: bool,
+    has_large_windows: bool,
     /// When the connection is closed unconditionally.
     close_deadline: Option<Instant>,
     /// When the connection became idle. `messages` is the message count at that time.
@@ -128,6 +129,7 @@ impl Client {
             budget,
             timer,
             is_draining: false,
+            has_large_windows: false,
             close_deadline: None,
             idle_since: Instant::now(),
             messages: 0,
@@ -230,6 +232,14 @@ impl StreamAcceptor {
                 if self.budget.is_exhausted() && self.close_deadline.is_none() {
                     tracing::debug!(client = %context.address, "client sent too many control or empty frames");
                     self.abort(Reason::ENHANCE_YOUR_CALM);
+                    continue;
+                }
+                if self.budget.is_strained() && !self.is_draining {
+                    self.drain();
+                    continue;
+                }
+                if !self.has_large_windows && grow_windows(&mut self.connection, &self.budget) {
+                    self.has_large_windows = true;
                     continue;
                 }
                 let deadline = self.close_deadline.unwrap_or_else(|| self.idle_deadline(context));

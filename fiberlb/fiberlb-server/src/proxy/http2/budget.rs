@@ -4,6 +4,9 @@
 //! and CVE-2025-8671, in which the peer provokes the server's resets). Both directions are therefore counted.
 //! Such frames drain a budget, and outgoing content refills it, because legitimate peers respond to content
 //! with PING and `WINDOW_UPDATE`. The budget also refills slowly over time.
+//!
+//! Browsers cancel many requests when a page is left. The first time that a client's resets exhaust the budget, it
+//! is refilled, and the connection only stops accepting streams.
 
 use std::{cell::Cell, time::Duration};
 
@@ -31,12 +34,16 @@ pub(in crate::proxy) struct Budget {
     remaining: Cell<u32>,
     refilled_at: Cell<Instant>,
     is_exhausted: Cell<bool>,
+    /// Whether a client's resets may exhaust the budget once more.
+    has_grace: Cell<bool>,
+    is_strained: Cell<bool>,
     messages: Cell<u64>,
+    received_bytes: Cell<u64>,
 }
 
 impl Budget {
     pub(in crate::proxy) fn for_client() -> Self {
-        Self::new(RESET_COST)
+        Self { has_grace: Cell::new(true), ..Self::new(RESET_COST) }
     }
 
     /// Resets sent to a member are free: clients cause them, and must not be able to close a shared
@@ -51,7 +58,10 @@ impl Budget {
             remaining: Cell::new(BUDGET),
             refilled_at: Cell::new(Instant::now()),
             is_exhausted: Cell::default(),
+            has_grace: Cell::default(),
+            is_strained: Cell::default(),
             messages: Cell::default(),
+            received_bytes: Cell::default(),
         }
     }
 
@@ -60,16 +70,29 @@ impl Budget {
         self.is_exhausted.get()
     }
 
+    /// Whether the connection must accept no further streams.
+    pub(in crate::proxy) fn is_strained(&self) -> bool {
+        self.is_strained.get()
+    }
+
+    /// The size of the DATA frames received so far.
+    pub(super) fn received_bytes(&self) -> u64 {
+        self.received_bytes.get()
+    }
+
     /// Frames with content so far, in both directions.
     pub(in crate::proxy) fn messages(&self) -> u64 {
         self.messages.get()
     }
 
     pub(super) fn record_received(&self, frame: Frame) {
+        if frame.kind == DATA {
+            self.received_bytes.set(self.received_bytes.get() + frame.length as u64);
+        }
         match frame.kind {
             _ if has_content(frame) => self.messages.set(self.messages.get() + 1),
             DATA if frame.flags & END_STREAM != 0 => {}
-            RST_STREAM => self.spend(RESET_COST),
+            RST_STREAM => self.record_cancellation(),
             _ => self.spend(1),
         }
     }
@@ -80,6 +103,16 @@ impl Budget {
             self.remaining.set(BUDGET.min(self.remaining.get() + CREDIT_PER_FRAME));
         } else if frame.kind == RST_STREAM {
             self.spend(self.own_reset_cost);
+        }
+    }
+
+    fn record_cancellation(&self) {
+        let was_exhausted = self.is_exhausted();
+        self.spend(RESET_COST);
+        if !was_exhausted && self.is_exhausted() && self.has_grace.take() {
+            self.is_exhausted.set(false);
+            self.is_strained.set(true);
+            self.remaining.set(BUDGET);
         }
     }
 
@@ -119,6 +152,21 @@ mod tests {
             advance(REFILL_INTERVAL).await;
         }
         (0..=BUDGET).for_each(|_| budget.record_received(PING));
+        assert!(budget.is_exhausted());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn first_burst_of_cancellations_only_ends_new_streams() {
+        let budget = Budget::for_client();
+        let cancel_burst = || {
+            for _ in 0..=BUDGET / RESET_COST {
+                budget.record_received(Frame { length: 4, kind: RST_STREAM, flags: 0, stream: 1 });
+            }
+        };
+
+        cancel_burst();
+        assert!(budget.is_strained() && !budget.is_exhausted());
+        cancel_burst();
         assert!(budget.is_exhausted());
     }
 

@@ -170,3 +170,135 @@ async fn subzone_inherits_name_servers_and_names_what_it_hides() {
         cloud.record_sets().change_record_sets(request(admin, message)).await.unwrap().into_inner().notes;
     assert_eq!(notes, ["api.dev.example.org.: is never served, because it belongs in zone dev.example.org."]);
 }
+
+impl Cloud {
+    async fn change_names(&self, names: Vec<v1::OwnedName>, removed: &[&str]) -> Vec<String> {
+        let removed_names = removed.iter().map(|name| (*name).to_owned()).collect();
+        let message = v1::ChangeOwnedNamesRequest { owner: "fiberlb".to_owned(), names, removed_names };
+        let problems = self.api.change_owned_names(request(&self.admin, message)).await.unwrap();
+        problems.into_inner().problems
+    }
+
+    async fn wait_for_address(&self, name: &str) {
+        let poll = async {
+            while self.served(ZONE, name, "A").await.is_empty() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), poll).await.unwrap();
+    }
+
+    async fn notes_on(&self, name: &str, rtype: &str, data: &str) -> Vec<String> {
+        let change = v1::RecordSetChange {
+            name: name.to_owned(),
+            r#type: rtype.to_owned(),
+            data: vec![data.to_owned()],
+            ..Default::default()
+        };
+        let message = v1::ChangeRecordSetsRequest {
+            zone: ZONE.to_owned(),
+            changes: vec![change],
+            ..Default::default()
+        };
+        self.record_sets().change_record_sets(request(&self.admin, message)).await.unwrap().into_inner().notes
+    }
+}
+
+fn managed(name: &str) -> v1::OwnedName {
+    v1::OwnedName {
+        name: format!("{name}.{ZONE}."),
+        addresses: vec!["192.0.2.7".to_owned()],
+        ..Default::default()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_published_names_are_reported_as_served() {
+    let cloud = Cloud::start().await;
+    assert_eq!(cloud.create(&cloud.admin, ZONE).await, Code::Ok);
+    assert_eq!(cloud.change_names(vec![managed("www"), managed("shop"), managed("git")], &[]).await, NONE);
+    for name in ["www", "shop", "git"] {
+        cloud.wait_for_address(name).await;
+    }
+
+    let names = vec![
+        managed("www"),
+        v1::OwnedName { addresses: Vec::new(), ..managed("shop") },
+        v1::OwnedName { addresses: vec!["192.0.2.8".to_owned()], ..managed("git") },
+        managed("new"),
+    ];
+    let message = v1::CheckServedNamesRequest { owner: "fiberlb".to_owned(), names, with_notes: false };
+    let response = cloud.api.check_served_names(request(&cloud.admin, message)).await.unwrap().into_inner();
+
+    assert_eq!(response.unserved_names, ["git.example.org.", "new.example.org."]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn managed_name_replaces_a_live_record_only_on_request() {
+    let cloud = Cloud::start().await;
+    assert_eq!(cloud.create(&cloud.admin, ZONE).await, Code::Ok);
+    assert_eq!(cloud.set(&cloud.admin, ZONE, "www CNAME old.example.net.").await, Code::Ok);
+
+    let problems = cloud.change_names(vec![managed("www"), managed("shop")], &[]).await;
+    assert!(matches!(&problems[..], [problem] if problem.contains("CNAME records already")), "{problems:?}");
+
+    let replacing = v1::OwnedName { replaces_records: true, ..managed("www") };
+    assert_eq!(cloud.change_names(vec![replacing], &[]).await, NONE);
+    assert_eq!(cloud.stored("www", "A").await.unwrap().data, ["192.0.2.7"]);
+    assert_eq!(cloud.stored("www", "CNAME").await, None);
+
+    assert_eq!(cloud.change_names(Vec::new(), &["www.example.org."]).await, NONE);
+    assert_eq!(cloud.stored("www", "A").await, None);
+    assert!(cloud.stored("shop", "A").await.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn managed_alias_survives_an_import_and_yields_to_other_records() {
+    let cloud = Cloud::start().await;
+    assert_eq!(cloud.create(&cloud.admin, ZONE).await, Code::Ok);
+    assert_eq!(cloud.set(&cloud.admin, ZONE, "git TXT x").await, Code::Ok);
+    let alias = |name| v1::OwnedName { alias: "home.example.net".to_owned(), ..managed(name) };
+
+    assert_eq!(cloud.change_names(vec![alias("www"), alias("git")], &[]).await.len(), 1);
+    assert_eq!(cloud.import(&cloud.admin, ZONE, "other TXT x").await, Code::Ok);
+
+    assert_eq!(cloud.served(ZONE, "www", "CNAME").await, ["home.example.net."]);
+    assert_eq!(cloud.served(ZONE, "git", "A").await, ["192.0.2.7"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_subzone_starts_with_the_managed_names_of_its_parent() {
+    let cloud = Cloud::start().await;
+    assert_eq!(cloud.create(&cloud.admin, ZONE).await, Code::Ok);
+    let names = ["api.dev.example.org", "api.test.example.org"];
+    assert_eq!(cloud.publish("", &names).await, NONE);
+
+    assert_eq!(cloud.create(&cloud.admin, "dev.example.org").await, Code::Ok);
+    assert_eq!(cloud.import(&cloud.admin, "test.example.org", "other TXT x").await, Code::Ok);
+
+    for zone in ["dev.example.org", "test.example.org"] {
+        assert_eq!(cloud.served(zone, "api", "A").await, ["192.0.2.7"]);
+        assert_eq!(cloud.set(&cloud.admin, zone, "api A 192.0.2.1").await, Code::FailedPrecondition);
+    }
+    assert_eq!(cloud.publish("", &names).await, NONE);
+    assert_eq!(cloud.stored("api.dev", "A").await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn write_that_takes_an_address_away_gets_a_note() {
+    let cloud = Cloud::start().await;
+    assert_eq!(cloud.create(&cloud.admin, ZONE).await, Code::Ok);
+    assert_eq!(cloud.publish("", &["api.dev.example.org"]).await, NONE);
+    assert_eq!(cloud.set(&cloud.admin, ZONE, "* A 192.0.2.1").await, Code::Ok);
+    cloud.wait_for_address("*").await;
+
+    let notes = cloud.notes_on("mail._domainkey.cloud", "TXT", "x").await;
+    assert!(
+        notes.concat().contains("cloud.example.org.: is no longer covered by *.example.org."),
+        "{notes:?}"
+    );
+    assert_eq!(cloud.notes_on("_verify", "TXT", "x").await, NONE);
+    assert_eq!(cloud.notes_on("git", "A", "192.0.2.2").await, NONE);
+    let notes = cloud.notes_on("dev", "NS", "ns.example.net.").await;
+    assert!(notes.concat().contains("api.dev.example.org.: no longer has an address"), "{notes:?}");
+}

@@ -48,6 +48,7 @@ pub(super) struct PolicyRow {
     rules: Vec<RuleRow>,
     weighted_pools: Vec<WeightRow>,
     rewrite: Option<RewriteRow>,
+    whole_site: bool,
     /// The rules as text, for the table only.
     #[serde(skip)]
     conditions: String,
@@ -123,6 +124,7 @@ impl From<Policy> for PolicyRow {
                 .map(|WeightedPool { pool, weight }| WeightRow { pool, weight })
                 .collect(),
             rewrite: policy.rewrite.map(RewriteRow::from),
+            whole_site: policy.whole_site,
             version: policy.version,
             created_unix_ms: policy.created_unix_ms,
             updated_unix_ms: policy.updated_unix_ms,

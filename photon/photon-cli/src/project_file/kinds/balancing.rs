@@ -3,7 +3,7 @@
 use anyhow::{Error, Result, ensure};
 use serde_json::{Value, json};
 
-use super::{DESCRIPTION, ENABLED, FILE_MARK, Kind, References, TAGS, kind};
+use super::{DESCRIPTION, ENABLED, FILE_MARK, Kind, References, TAGS, kind, site};
 use crate::{
     lb::{check, client_options, parse, target::Target},
     project_file::{
@@ -11,9 +11,9 @@ use crate::{
         field::{Effect, Field, Shape, extra, field},
         json::Json as _,
         plan::Action,
-        resource::{Id, Resource},
+        resource::{Id, Resource, of_kind},
         state::{Listing, note},
-        syntax::{self, ADDRESS, HOST, MILLISECONDS, Syntax},
+        syntax::{self, ADDRESS, HOST, MILLISECONDS, SIZE, Syntax},
         wire::Service::FiberLb,
     },
 };
@@ -25,6 +25,12 @@ pub(super) const BALANCER: Field =
     field("load-balancer", ".load_balancer").names("load-balancer", "load_balancer_id").kept().fixed();
 pub(super) const TLS_VERSIONS: Field = field("tls-version", "tls.tls_versions").or("TLSv1.2,TLSv1.3");
 pub(super) const TLS_CIPHERS: Field = field("tls-ciphers", "tls.tls_ciphers").assigned();
+
+const REDIRECT_HELP: &str = "Redirect all requests to this URL, followed by their path and query.";
+
+const fn setting(key: &'static str, shape: Shape) -> Field {
+    extra(key, shape, "What the site's listeners have for the key without `site-`, unless they set it.")
+}
 
 pub(in crate::project_file) static LOAD_BALANCER: Kind = Kind {
     is_exclusive: true,
@@ -40,6 +46,18 @@ pub(in crate::project_file) static LOAD_BALANCER: Kind = Kind {
         field("site-host", "site.host_names").syntax(&HOST),
         field("site-certificate", "site.certificate").names("certificate", "site.certificate_id"),
         field("site-dns-name", "site.dns_names").syntax(&HOST),
+        extra("site-redirect", Shape::Text, REDIRECT_HELP).read("site.redirect_prefix"),
+        setting("site-replace-forwarded-headers", Shape::Flag).or("true"),
+        setting("site-trusted-proxy", Shape::List),
+        setting("site-access-log", Shape::Flag),
+        setting("site-compression", Shape::Flag),
+        setting("site-timeout-client-data", Shape::Text).syntax(&MILLISECONDS).or("50s"),
+        setting("site-timeout-client-pause", Shape::Text).syntax(&MILLISECONDS).or("1h"),
+        setting("site-timeout-member-connect", Shape::Text).syntax(&MILLISECONDS).or("5s"),
+        setting("site-timeout-member-data", Shape::Text).syntax(&MILLISECONDS).or("1h"),
+        setting("site-timeout-tunnel", Shape::Text).syntax(&MILLISECONDS).or("1h"),
+        setting("site-request-body-limit", Shape::Text).syntax(&SIZE).or("0"),
+        extra("replace-dns-records", Shape::Flag, "New DNS names replace their A, AAAA and CNAME records."),
         ENABLED,
         TAGS,
         DESCRIPTION,
@@ -50,12 +68,15 @@ pub(in crate::project_file) static LOAD_BALANCER: Kind = Kind {
         {
             row["declared"]["notes"]["address"] = row["vip_address"].to_string().into();
         }
+        rows.iter_mut().for_each(site::read_settings);
         Ok(())
     },
-    effect: |change, _| {
-        let changes_kind = change.field.key == "site-host" && change.new.items().is_empty();
-        Some(if changes_kind { Effect::Replace } else { change.effect })
+    effect: |change, current| match change.field.key {
+        "site-host" if change.new.items().is_empty() => Some(Effect::Replace),
+        "address" | "address-pool" if current.row["site"].is_object() => Some(Effect::Update),
+        _ => Some(change.effect),
     },
+    calls: site::balancer_calls,
     ..kind("load-balancer", FiberLb, "LoadBalancer", "load_balancer")
 };
 
@@ -67,6 +88,7 @@ pub(in crate::project_file) static SITE: Kind = Kind {
         extra("dns-name", Shape::List, "Names in the project's zones that resolve to the site.")
             .syntax(&HOST),
         extra("https-only", Shape::Flag, "Do not listen on port 80."),
+        extra("redirect", Shape::Text, REDIRECT_HELP),
     ],
     includes: &["load-balancer", "pool", "listener"],
     ..kind("site", FiberLb, "", "")
@@ -176,7 +198,7 @@ fn pool_calls(job: &Job<'_>) -> Result<Vec<Call>> {
             }
         }
     }
-    Ok(vec![call])
+    Ok(vec![site::complete_part(job, call)])
 }
 
 const CHECK: Syntax = Syntax {
@@ -225,6 +247,7 @@ fn member_references(member: &Resource) -> References {
         Ok(Target::Instance(name, _)) => ("instance", name),
         Ok(Target::Group(name, _)) => ("placement-group", name),
         Ok(Target::InSubnet(_, name)) => ("subnet", name),
+        Ok(Target::Bucket(name)) => ("bucket", name),
         _ => return Vec::new(),
     };
     vec![("", Id::new(kind, &name))]
@@ -254,6 +277,10 @@ fn member_rows(rows: &mut Vec<Value>, listing: &Listing) -> Result<()> {
         row["is_orphaned"] = (is_broken && listing.get(&row["instance_id"]).is_null()).into();
     }
     for pool in listing.of_kind("pool") {
+        if !pool["bucket"].text().is_empty() {
+            let name = Target::Bucket(pool["bucket"].text().to_owned()).to_string();
+            rows.push(json!({ "name": name, "parent_id": pool["id"] }));
+        }
         for (list, key, prefix) in [("groups", "group", "group:"), ("hosts", "host", "")] {
             for entry in pool[list].items() {
                 let name = format!("{prefix}{}:{}", entry[key].text(), entry["protocol_port"]);
@@ -266,9 +293,16 @@ fn member_rows(rows: &mut Vec<Value>, listing: &Listing) -> Result<()> {
 
 fn member_calls(job: &Job<'_>) -> Result<Vec<Call>> {
     let is_deletion = job.step.action == Action::Delete;
-    let (list, entry) = match Target::parse(job.name()).map_err(Error::msg)? {
-        Target::Group(group, port) => ("groups", json!({ "group": group, "protocol_port": port })),
-        Target::Host(host, port) => ("hosts", json!({ "host": host, "protocol_port": port })),
+    let list = |name: &str| format!("{}_{name}", if is_deletion { "remove" } else { "add" });
+    let (key, value) = match Target::parse(job.name()).map_err(Error::msg)? {
+        Target::Group(group, port) => (list("groups"), json!([{ "group": group, "protocol_port": port }])),
+        Target::Host(host, port) => (list("hosts"), json!([{ "host": host, "protocol_port": port }])),
+        Target::Bucket(name) if is_deletion => (list("bucket"), name.into()),
+        Target::Bucket(name) => {
+            let members = of_kind(&job.plan.file.resources, MEMBER.name, job.parent());
+            ensure!(members.len() == 1, "a bucket must be the only member");
+            ("bucket".to_owned(), name.into())
+        }
         target => {
             let mut call = job.unnamed_call()?;
             if job.step.action == Action::Create {
@@ -281,9 +315,9 @@ fn member_calls(job: &Job<'_>) -> Result<Vec<Call>> {
     };
     ensure!(
         is_deletion || job.step.resource.values.entries().is_empty(),
-        "a group or a host name takes no keys"
+        "a group, a host name or a bucket takes no keys"
     );
     let mut request = job.selectors();
-    request["spec"][format!("{}_{list}", if is_deletion { "remove" } else { "add" })] = json!([entry]);
+    request["spec"][key] = value;
     Ok(vec![job.call("UpdatePool", request)])
 }

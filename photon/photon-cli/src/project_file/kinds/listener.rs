@@ -7,7 +7,7 @@ use super::{
     DESCRIPTION, ENABLED, FILE_MARK, Kind, TAGS,
     access::LISTENER_RULE,
     balancing::{BALANCER, TLS_CIPHERS, TLS_VERSIONS, marked},
-    kind,
+    kind, site,
 };
 use crate::{
     lb::condition,
@@ -39,21 +39,26 @@ pub(in crate::project_file) static LISTENER: Kind = Kind {
             .names("certificate", "default_certificate_id")
             .following(),
         field("sni-certificate", "sni_certificates").names("certificate", "sni_certificate_ids").following(),
-        field("access-log", "access_log"),
+        field("access-log", "access_log").following(),
+        field("compression", "compression").following(),
         field("allow", "allowed_cidrs"),
         field("connection-limit", "connection_limit"),
         field("client-request-limit", "client_request_limit"),
         field("client-connection-limit", "client_connection_limit"),
-        field("request-body-limit", "request_body_limit").syntax(&SIZE).or("0"),
-        field("timeout-client-data", "timeout_client_data_ms").syntax(&MILLISECONDS).or("50s"),
-        field("timeout-member-connect", "timeout_member_connect_ms").syntax(&MILLISECONDS).or("5s"),
-        field("timeout-member-data", "timeout_member_data_ms").syntax(&MILLISECONDS).or("50s"),
-        field("timeout-tunnel", "timeout_tunnel_ms").syntax(&MILLISECONDS).or("1h"),
+        field("request-body-limit", "request_body_limit").syntax(&SIZE).or("0").following(),
+        field("timeout-client-data", "timeout_client_data_ms").syntax(&MILLISECONDS).or("50s").following(),
+        field("timeout-client-pause", "timeout_client_pause_ms").syntax(&MILLISECONDS).or("0").following(),
+        field("timeout-member-connect", "timeout_member_connect_ms")
+            .syntax(&MILLISECONDS)
+            .or("5s")
+            .following(),
+        field("timeout-member-data", "timeout_member_data_ms").syntax(&MILLISECONDS).or("50s").following(),
+        field("timeout-tunnel", "timeout_tunnel_ms").syntax(&MILLISECONDS).or("1h").following(),
         field("abort-on-close", "abort_on_close"),
         field("kernel-path", "kernel_path").or("none"),
         field("proxy-protocol-from", "proxy_protocol_from"),
-        field("trusted-proxy", "trusted_proxies"),
-        field("replace-forwarded-headers", "replace_forwarded_headers"),
+        field("trusted-proxy", "trusted_proxies").following(),
+        field("replace-forwarded-headers", "replace_forwarded_headers").following(),
         field("x-forwarded-for", "insert_headers.x_forwarded_for").or("true"),
         field("x-forwarded-port", "insert_headers.x_forwarded_port").or("true"),
         field("x-forwarded-proto", "insert_headers.x_forwarded_proto").or("true"),
@@ -75,6 +80,10 @@ pub(in crate::project_file) static LISTENER: Kind = Kind {
         DESCRIPTION,
     ],
     default: listener_default,
+    rows: |rows, listing| {
+        site::inherit_defaults(rows, listing);
+        Ok(())
+    },
     calls: |job| {
         let mut call = with_whole_rewrite(job)?;
         if job.sets("trusted-proxy") && job.value("replace-forwarded-headers") == true {
@@ -84,7 +93,7 @@ pub(in crate::project_file) static LISTENER: Kind = Kind {
         if may_start && last_new_rule(job.plan, job.name()).is_some() {
             call.request["spec"][ENABLED.path] = false.into();
         }
-        Ok(vec![call])
+        Ok(vec![site::complete_part(job, call)])
     },
     ..kind("listener", FiberLb, "Listener", "listener")
 };
@@ -183,6 +192,7 @@ pub(in crate::project_file) static POLICY: Kind = Kind {
         shares.map(|share| ("to-pool", Id::new("pool", share["pool"].text()))).collect()
     },
     rows: |rows, listing| {
+        rows.retain(|row| row["whole_site"] != true || row["name"] != site::SITE_REDIRECT);
         for row in rows {
             let mut shares = row["weighted_pools"].items().to_vec();
             if shares.len() < 2 && row["redirect_pool_id"] != "" {
@@ -231,7 +241,7 @@ fn policy_calls(job: &Job<'_>) -> Result<Vec<Call>> {
     if job.step.action == Action::Create {
         spec.put("notes.tags", json!([format!("{FILE_MARK}{}", job.plan.file.name)]));
     }
-    Ok(vec![call])
+    Ok(vec![site::complete_part(job, call)])
 }
 
 const CONDITION: Syntax = Syntax {

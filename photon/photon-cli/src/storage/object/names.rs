@@ -32,8 +32,10 @@ pub(super) fn object_key(file: &Path, key: &str, file_count: usize) -> Result<St
             format!("{file_count} files cannot all be called {key}; to store them below it, write {key}/");
         return if file_count == 1 { Ok(key.to_owned()) } else { Err(Misuse(message)) };
     }
-    // `.` has no file name, so its contents go directly under `key`.
-    let name = file.file_name().map(|name| key_segment(Path::new(name))).transpose()?;
+    // As for `cp`, the contents of `.` and `DIR/.` go directly under `key`.
+    let is_contents = file.as_os_str().as_encoded_bytes().ends_with(b"/.");
+    let name =
+        file.file_name().filter(|_| !is_contents).map(|name| key_segment(Path::new(name))).transpose()?;
     Ok(format!("{key}{}", name.unwrap_or_default()))
 }
 
@@ -89,6 +91,7 @@ mod tests {
         assert_eq!(key("a/cat.jpg", "2026/", 1).unwrap(), "2026/cat.jpg");
         assert_eq!(key("a/cat.jpg", "2026/dog.jpg", 1).unwrap(), "2026/dog.jpg");
         assert_eq!(key(".", "2026/", 1).unwrap(), "2026/");
+        assert_eq!(key("public/.", "", 1).unwrap(), "");
         assert!(key("cat.jpg", "2026", 2).unwrap_err().0.ends_with("write 2026/"));
         let latin = Path::new(OsStr::from_bytes(b"caf\xe9"));
         assert!(object_key(latin, "", 1).unwrap_err().0.contains("not UTF-8"));

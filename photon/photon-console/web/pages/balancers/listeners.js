@@ -98,6 +98,7 @@ function listenerSettings(listener, pools, certificates) {
     },
     ...certificateSettings(listener, certificates),
     { name: "access_log", label: "Access log", type: "checkbox", value: listener.access_log },
+    { name: "compression", label: "Compress text", type: "checkbox", value: listener.compression, when: () => isHttp(listener) },
     {
       name: "abort_on_close",
       label: "Abort a request when its client disconnects",
@@ -107,6 +108,10 @@ function listenerSettings(listener, pools, certificates) {
     },
     enabled(listener),
     number("timeout_client_data_ms", "Client timeout (ms)"),
+    {
+      ...number("timeout_client_pause_ms", "Paused download timeout (ms)", "0: the client timeout."),
+      when: () => isHttp(listener),
+    },
     number("timeout_member_connect_ms", "Member connect timeout (ms)"),
     number("timeout_member_data_ms", "Member timeout (ms)"),
     { ...number("timeout_tunnel_ms", "WebSocket and event stream timeout (ms)"), when: () => isHttp(listener) },

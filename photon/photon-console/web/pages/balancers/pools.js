@@ -9,6 +9,7 @@ import { useLive } from "../../ui/live.js";
 import { table } from "../../ui/table.js";
 import { amount, warningBanners } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
+import { listBuckets } from "../storage.js";
 import { editChecks } from "./checks.js";
 import { health } from "./health.js";
 
@@ -24,6 +25,7 @@ export const MEMBER_FIELDS = [
       ["group", "A placement group"],
       ["address", "An IP address"],
       ["host", "A host name"],
+      ["bucket", "A bucket of static files"],
     ],
   },
   {
@@ -42,25 +44,39 @@ export const MEMBER_FIELDS = [
   },
   { name: "address", label: "IP address", required: true, when: ({ kind }) => kind === "address" },
   { name: "host", label: "Host name", required: true, when: ({ kind }) => kind === "host" },
-  { name: "member_port", label: "Member port", type: "number", value: 80, required: true },
+  {
+    name: "bucket",
+    label: "Bucket",
+    required: true,
+    options: async () => (await listBuckets()).map(({ name }) => name),
+    when: ({ kind }) => kind === "bucket",
+  },
+  {
+    name: "member_port",
+    label: "Member port",
+    type: "number",
+    value: 80,
+    required: true,
+    when: ({ kind }) => kind !== "bucket" && kind !== "redirect",
+  },
 ];
 
 /** @type {(host: string, port: number) => string} */
 const hostPort = (host, port) => (host?.includes(":") ? `[${host}]:${port}` : `${host}:${port}`);
 
 /** @param {Values} input */
-export const memberOperand = ({ instance, group, address, host, member_port }) =>
-  instance
-    ? `instance:${instance}:${member_port}`
-    : group
-      ? `group:${group}:${member_port}`
-      : hostPort(address ?? host, member_port);
+export function memberOperand({ instance, group, address, host, bucket, member_port }) {
+  if (bucket) return `bucket:${bucket}`;
+  if (instance) return `instance:${instance}:${member_port}`;
+  return group ? `group:${group}:${member_port}` : hostPort(address ?? host, member_port);
+}
 
 /**
  * The part of a PoolSpec that adds the member.
  * @param {Values} input
  */
-export function memberSpec({ instance, group, address, host, member_port: protocol_port }) {
+export function memberSpec({ instance, group, address, host, bucket, member_port: protocol_port }) {
+  if (bucket) return { bucket };
   if (group) return { add_groups: [{ group, protocol_port }] };
   return host ? { add_hosts: [{ host, protocol_port }] } : { members: [{ instance, address, protocol_port }] };
 }
@@ -103,7 +119,7 @@ function poolActions(pool) {
           name: "backup",
           label: "Use only when no other member is available",
           type: "checkbox",
-          when: ({ kind }) => kind !== "group",
+          when: ({ kind }) => kind !== "group" && kind !== "bucket",
         },
       ],
       command: (input) => photon("lb member add", [subject, memberOperand(input)], { backup: input.backup }),
@@ -139,6 +155,11 @@ function poolActions(pool) {
     },
     editChecks(pool),
     ...[...pool.groups, ...(pool.hosts ?? [])].map(removeSource),
+    Boolean(pool.bucket) &&
+      deletion("", photon("lb member remove", [subject, `bucket:${pool.bucket}`]), () => change({ remove_bucket: pool.bucket }), {
+        label: `Remove bucket:${pool.bucket}`,
+        text: "The pool stops serving the bucket. Its objects stay.",
+      }),
     deletion(subject, photon("lb pool delete", [subject]), () => lb.call("Pools/DeletePool", { pool: pool.id }), {
       label: "Delete pool",
     }),
@@ -208,7 +229,7 @@ export function Pool({ pool, members }) {
     table(rows, {
       noun: "members",
       heading: `Pool ${nameOf(pool)}`,
-      empty: "Add a member to receive this pool's traffic.",
+      empty: pool.bucket ? `The bucket ${pool.bucket} serves this pool.` : "Add a member to receive this pool's traffic.",
       actions: poolActions(pool),
       columns: {
         Member: (row) => html`${memberName(row)}<small>${row.name || row.host}</small>`,

@@ -23,6 +23,7 @@ const RESOURCE_KINDS = [
   "public-port",
   "site-certificate",
   "site-down",
+  "site-port",
 ];
 
 /**

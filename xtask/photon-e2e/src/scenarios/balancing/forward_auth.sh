@@ -25,10 +25,6 @@ for version in --http1.1 --http2; do
 done
 prints status=308 visit http://app.example/private/
 
-paths=(private private/ PRIVATE/a /private/a ./private/a x/../private/a %70rivate/a %2570rivate/a private%2fa 'private\a'
-    x/%2e%2e/private/a x/..%2fprivate/a x/%252e%252e/private/a 'x/..;/private/a' 'private;x/a' ';x/private/a' %5cprivate/a
-    private./a private%20/a private%00 'private?' private/health/../a private/health/..%2fa private/health/%252e%252e/a
-    private/healthy 'private/health;/../a')
 hosts=(admin.example ADMIN.example admin.example. admin.example:443 admin.example.:1 admin.example:)
 # closed STATUSES [CURL OPTIONS]: each spelling gets one of these statuses, and none reaches the member.
 closed() {
@@ -36,6 +32,7 @@ closed() {
     local request=(-sSgk -m 30 --path-as-is --connect-to ::192.168.1.10: -w '%{http_code}\n' -H 'Remote-User: root' "${@:2}")
     local version path host requests=()
     for version in --http1.1 --http2; do
+        # shellcheck disable=SC2154 # It is protected_site.sh's.
         for path in "${paths[@]}"; do
             requests+=(--next "${request[@]}" "$version" -o /dev/null "https://app.example/$path")
         done

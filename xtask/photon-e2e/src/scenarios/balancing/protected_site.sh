@@ -18,6 +18,12 @@ certificate() {
 # visit URL [CURL OPTIONS]
 visit() { curl -sSgk -m 30 --path-as-is --connect-to ::192.168.1.10: -w ' status=%{http_code}' "$@"; }
 shop() { photon lb --project shop "$@"; }
+# Spellings of paths below /private.
+# shellcheck disable=SC2034 # The scenarios use it.
+paths=(private private/ PRIVATE/a /private/a ./private/a x/../private/a %70rivate/a %2570rivate/a private%2fa 'private\a'
+    x/%2e%2e/private/a x/..%2fprivate/a x/%252e%252e/private/a 'x/..;/private/a' 'private;x/a' ';x/private/a' %5cprivate/a
+    private./a private%20/a private%00 'private?' private/health/../a private/health/..%2fa private/health/%252e%252e/a
+    private/healthy 'private/health;/../a')
 
 run_server member 8080
 up

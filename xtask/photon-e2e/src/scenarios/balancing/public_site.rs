@@ -37,3 +37,15 @@ pub(in crate::scenarios) async fn acme_http_01_passes_redirects_rules_and_shared
 pub(in crate::scenarios) async fn acme_dns_01_validates_private_and_aliased_names(run: Run) -> Result<()> {
     script(run, "balancing/acme_dns.sh").await
 }
+
+pub(in crate::scenarios) async fn bucket_is_served_as_a_site(run: Run) -> Result<()> {
+    script(run, "balancing/static_site.sh").await
+}
+
+pub(in crate::scenarios) async fn site_options_change_under_load(run: Run) -> Result<()> {
+    script(run, "balancing/site_under_load.sh").await
+}
+
+pub(in crate::scenarios) async fn project_file_changes_a_site_in_place(run: Run) -> Result<()> {
+    script(run, "balancing/site_file.sh").await
+}

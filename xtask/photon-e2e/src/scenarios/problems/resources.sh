@@ -30,6 +30,18 @@ start_member() {
     prints 'has no healthy member' show wiki
     unblock pc
 }
+take_port() {
+    serve n2 8083
+    port_holder=$!
+    fails photon lb create partial --listen 8083 --member 192.168.1.20:80 --dns-name partial.ports.test
+}
+free_port() {
+    prints 192.168.1.10 photon dns record list ports.test
+    fails prints 192.168.1.11 eval 'photon dns record list ports.test | grep partial'
+    kill "$port_holder"
+    eventually prints 192.168.1.11 eval 'photon dns record list ports.test | grep partial'
+    photon lb delete partial --cascade --yes
+}
 open_ports() {
     eventually doctor_says 'map(select(.check == "public-port").subject)
         | length == 3 and contains(["S3 on n2", "DNS on n2", "default/named"])'
@@ -44,7 +56,7 @@ add_channels
 serve pc 80
 serve pc 81
 issue '1 year'
-photon dns zone create named.test
+for zone in named ports; do photon dns zone create $zone.test; done
 photon lb create wiki --listen 8080 --member 192.168.1.20:81
 photon lb create named --listen 8081 --member 192.168.1.20:80 --dns-name www.named.test
 photon lb create secure --listen 8443 --member 192.168.1.20:80 --certificate site.crt --key site.key
