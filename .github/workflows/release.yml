@@ -20,7 +20,7 @@ jobs:
           persist-credentials: false
       - uses: EmbarkStudios/cargo-deny-action@v2
         with:
-          rust-version: "1.95.0"
+          rust-version: "1.100.1"
           command: check advisories
       - run: npm audit --package-lock-only
         working-directory: photon/photon-console

@@ -16,7 +16,7 @@ runs:
     # The console's linters need a newer Node.js than Debian's.
     - uses: actions/setup-node@v5
       with:
-        node-version: 20
+        node-version: 26
     # Tests create namespaces and load eBPF programs. Their data in /tmp must not be on overlayfs.
     - shell: bash
       env:
@@ -25,7 +25,7 @@ runs:
         node_dir=$(dirname "$(dirname "$(command -v node)")")
         docker run --rm --init --privileged --env COMMAND --workdir /source \
           --volume "$PWD:/source" --volume "$node_dir:/opt/node:ro" --volume /tmp \
-          rust:1.95-bookworm bash -ec '
+          rust:1.100-bookworm bash -ec '
             git config --global --add safe.directory "*"
             PATH=/opt/node/bin:$PATH bash -ec "$COMMAND"
           '

@@ -69,7 +69,6 @@ enum Command {
 }
 
 /// The binary's entry point.
-#[must_use]
 pub fn main() -> ExitCode {
     let Cli { options, command } = match Cli::try_parse() {
         Ok(cli) => cli,

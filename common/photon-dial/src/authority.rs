@@ -8,11 +8,17 @@ use rustls::{
         WantsClientCert, WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
-    crypto::ring,
+    crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, ServerName, UnixTime, pem, pem::PemObject as _},
 };
 
 use crate::{CredentialsError, FollowedFile, followed::Registry};
+
+/// The cryptography of all TLS connections.
+#[expect(deprecated, reason = "it lacks post-quantum key exchange, but the workspace builds only `ring`")]
+pub fn crypto_provider() -> CryptoProvider {
+    ring::default_provider()
+}
 
 static CA_FILES: Registry<Authorities> = Registry::new();
 
@@ -32,7 +38,7 @@ struct FileVerifier(Arc<FollowedFile<Authorities>>);
 pub fn follow_ca_file(path: &Path) -> io::Result<()> {
     CA_FILES.follow(path, |bytes| {
         let roots = Arc::new(parse_roots(bytes).map_err(|error| error.to_string())?);
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(crypto_provider());
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), provider).build();
         Ok(Authorities { roots, verifier: verifier.map_err(|error| error.to_string())? })
     })
@@ -52,7 +58,7 @@ pub fn client_builder(
         let has_held = |root| file.has_held(|version| version.roots.roots.contains(root));
         !roots.is_empty() && roots.roots.iter().all(has_held)
     };
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_safe_default_protocol_versions()?;
     Ok(match CA_FILES.find(is_source) {
         Some(file) => builder.dangerous().with_custom_certificate_verifier(Arc::new(FileVerifier(file))),

@@ -14,7 +14,6 @@ use std::{
 use rustls::{
     SignatureScheme,
     client::ResolvesClientCert,
-    crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, pem, pem::PemObject as _},
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
@@ -131,7 +130,7 @@ fn with_chain(certified: &CertifiedKey, chain: &Chain) -> Option<CertifiedKey> {
 fn parse_certified_key(chain_pem: &[u8], key_pem: &[u8]) -> Result<Arc<CertifiedKey>, CredentialsError> {
     let chain = CertificateDer::pem_slice_iter(chain_pem).collect::<Result<_, _>>()?;
     let key = PrivateKeyDer::from_pem_slice(key_pem)?;
-    Ok(Arc::new(CertifiedKey::from_der(chain, key, &ring::default_provider())?))
+    Ok(Arc::new(CertifiedKey::from_der(chain, key, &crate::crypto_provider())?))
 }
 
 impl ResolvesClientCert for Certificate {

@@ -209,7 +209,7 @@ impl Endpoint {
 mod tests {
     use std::iter::successors;
 
-    use rustls::{RootCertStore, crypto::ring};
+    use rustls::RootCertStore;
     use tokio::{io::AsyncReadExt as _, net::TcpListener, task::JoinSet, time};
 
     use super::*;
@@ -219,7 +219,7 @@ mod tests {
     async fn connecting_to_a_frozen_server_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("https://{}", listener.local_addr().unwrap());
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let builder = ClientConfig::builder_with_provider(Arc::new(crate::crypto_provider()));
         let builder = builder.with_safe_default_protocol_versions().unwrap();
         let config = builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
         let handshake = Handshake { config: Arc::new(config), domain: None };

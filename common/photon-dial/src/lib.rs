@@ -32,7 +32,7 @@ mod status;
 mod ticks;
 
 pub use attempts::{Attempts, CallError, Next, NodeError, Outcome, Safety, Verdict};
-pub use authority::{client_builder, follow_ca_file};
+pub use authority::{client_builder, crypto_provider, follow_ca_file};
 pub use backoff::pause;
 pub use bearer::{Bearer, follow_token_file};
 pub use certificate::{Certificate, CredentialsError, follow_certificate_file};

@@ -27,6 +27,7 @@ mod scope;
 mod server;
 mod store;
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 
 pub use self::{
@@ -45,7 +46,7 @@ pub const HEADER: &str = "photon-declaration-bin";
 
 /// Returns the digest of a write-only field, as in [`v1::Resource::digests`].
 pub fn digest(value: impl AsRef<[u8]>) -> String {
-    format!("{:x}", Sha256::digest(value))
+    HEXLOWER.encode(&Sha256::digest(value))
 }
 
 /// Version 1 of the protocol.

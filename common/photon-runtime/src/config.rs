@@ -129,7 +129,7 @@ impl MergedLayers {
     fn explain(&self, error: figment::Error) -> ConfigError {
         let tag = self.innermost(&error.path).tag();
         let origin = self.origin(self.figment.get_metadata(tag));
-        let value = self.figment.find_value(&error.path.join(".")).ok();
+        let value = self.figment.find_value(error.path.as_slice()).ok();
         explain::explain(error, origin, value)
     }
 }

@@ -10,10 +10,10 @@ use hyper_util::client::legacy::{
     connect::{Connect, HttpConnector},
 };
 pub use photon_dial::client_builder;
+pub use photon_dial::crypto_provider;
 pub use photon_grpc::dry_run::RefusedCall;
 use rustls::{
     ClientConfig, RootCertStore,
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, pem::PemObject as _},
 };
 
@@ -50,7 +50,7 @@ pub fn usable_roots(pem: &[u8]) -> RootCertStore {
 
 /// The TLS settings of a client that trusts only `roots` and presents no certificate.
 pub fn client_config(roots: Arc<RootCertStore>) -> Result<ClientConfig, rustls::Error> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(crypto_provider()));
     Ok(builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth())
 }
 

@@ -61,7 +61,6 @@ enum Failure {
 }
 
 /// Runs a service that has no subcommands of its own. The `serve` subcommand may be omitted.
-#[must_use]
 pub fn run<S: Service>() -> ExitCode {
     let matches = match command(S::NAME).try_get_matches() {
         Ok(matches) => matches,
@@ -107,7 +106,6 @@ fn command(name: &'static str) -> Command {
 }
 
 /// Runs a service that parses its own command line, given the runtime's share of the arguments.
-#[must_use]
 pub fn run_with<S: Service>(args: ServeArgs) -> ExitCode {
     let result = match (args.check_config, args.print_config) {
         (true, _) => check_config::<S>(args),

@@ -12,13 +12,14 @@ mod renewal;
 
 use std::{fmt, fs, path::Path, sync::Arc};
 
+use photon_dial::crypto_provider;
 use photon_dial::{
     Certificate, CredentialsError, FollowedFile, Handshake, follow_ca_file, follow_certificate_file,
 };
 use rustls::{
     CertificateError, ServerConfig, SupportedProtocolVersion,
     client::verify_server_name,
-    crypto::{CryptoProvider, ring},
+    crypto::CryptoProvider,
     server::{
         NoServerSessionStorage, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier,
         danger::ClientCertVerifier,
@@ -286,7 +287,7 @@ fn server_config(
 }
 
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    Arc::new(crypto_provider())
 }
 
 impl fmt::Debug for Tls {

@@ -78,7 +78,7 @@ impl Archive {
     pub async fn run_flusher(&self, notice: &Condition, stop: &CancellationToken) {
         let periodic = async {
             let mut is_failing = false;
-            for check in 1.. {
+            for check in 1..u64::MAX {
                 next_tick(CHECK_INTERVAL).await;
                 let subjects_max = if is_failing || check % CHECKS_PER_FLUSH == 0 { usize::MAX } else { 1 };
                 let flushed = timeout(FLUSH_TIMEOUT, self.flush_first(subjects_max)).await;

@@ -118,7 +118,7 @@ impl Slot {
 
     /// Decodes consecutive slots, skipping those that are empty or damaged.
     pub(crate) fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Self> {
-        bytes.chunks_exact(SLOT_BYTES).filter_map(Self::decode)
+        bytes.as_chunks::<SLOT_BYTES>().0.iter().filter_map(|slot| Self::decode(slot))
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {

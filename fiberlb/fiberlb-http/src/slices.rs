@@ -14,7 +14,7 @@ const INLINE: usize = 8;
 ///
 /// Dereferences to a slice of [`IoSlice`]s. After a partial write, continue with [`IoSlice::advance_slices`].
 #[derive(Debug, Default)]
-pub struct Slices<'a>(SmallVec<[IoSlice<'a>; INLINE]>);
+pub struct Slices<'a>(SmallVec<IoSlice<'a>, INLINE>);
 
 impl<'a> Slices<'a> {
     /// Appends a slice, such as the body bytes that arrived with the head.

@@ -15,6 +15,7 @@ pub(crate) struct MalformedCodes;
 
 impl Default for Codes {
     /// Expects only 200.
+    #[expect(clippy::single_range_in_vec_init, reason = "the list holds ranges")]
     fn default() -> Self {
         Self(vec![200..=200])
     }

@@ -13,7 +13,7 @@ use aya::{
     programs::{
         ProgramError, SchedClassifier, TcAttachType, Xdp, XdpMode,
         links::{FdLink, LinkOrder, PinnedLink},
-        tc::TcAttachOptions,
+        tc::TcAttach,
     },
 };
 
@@ -115,7 +115,7 @@ fn attach_xdp(program: &mut Ebpf, pin: &Path, interface: &Interface) -> Result<(
         return Ok(());
     }
     remove_pin(pin)?;
-    let id = program.attach_to_if_index(interface.index, XdpMode::Driver).map_err(attach_error)?;
+    let id = program.attach(interface.index, XdpMode::Driver).map_err(attach_error)?;
     let link = program.take_link(id).map_err(attach_error)?;
     pin_link(link.try_into()?, pin)
 }
@@ -130,9 +130,9 @@ fn attach_tc(program: &mut Ebpf, pin: &Path, interface: &Interface) -> Result<()
         return Ok(());
     }
     // TCX links need Linux 6.6. Older TC attachments cannot be replaced atomically.
-    let options = TcAttachOptions::TcxOrder(LinkOrder::default());
+    let options = TcAttach::Tcx { attach_type: TcAttachType::Ingress, order: LinkOrder::default() };
     remove_pin(pin)?;
-    let attached = program.attach_with_options(&interface.name, TcAttachType::Ingress, options);
+    let attached = program.attach(interface.index, options);
     let link = program.take_link(attached.map_err(attach_error)?).map_err(attach_error)?;
     pin_link(link.try_into()?, pin)
 }

@@ -10,7 +10,8 @@ use std::{
 use crate::Hop;
 
 /// The version of the map layout. Increment it with every change to `bpf/layout.h`; maps of other versions
-/// are not reused.
+/// are not reused. A change in `bpf/maps.h` needs one too: the loader rejects a pinned map that differs from
+/// its definition.
 pub(crate) const FORMAT: u32 = 1;
 
 /// The number of entries in a Maglev table.

@@ -2,10 +2,11 @@
 
 use std::io;
 
+use nix::libc::NETLINK_ROUTE;
 use rtnetlink::{
-    packet_core::{NLM_F_ACK, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload},
+    packet_core::{Emitable as _, NLM_F_ACK, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload},
     packet_route::RouteNetlinkMessage,
-    sys::{Socket, protocols::NETLINK_ROUTE},
+    sys::Socket,
 };
 
 /// Sends a request with these additional flags, and returns the messages of the response.
@@ -15,10 +16,9 @@ use rtnetlink::{
 pub fn request(message: RouteNetlinkMessage, flags: u16) -> io::Result<Vec<RouteNetlinkMessage>> {
     let mut request = NetlinkMessage::from(message);
     request.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
-    request.finalize();
     let socket = Socket::new(NETLINK_ROUTE)?;
-    let mut bytes = vec![0; request.buffer_len()];
-    request.serialize(&mut bytes);
+    let mut bytes = Vec::new();
+    request.emit(&mut bytes).map_err(io::Error::other)?;
     socket.send(&bytes, 0)?;
     let mut messages = Vec::new();
     loop {
@@ -29,7 +29,7 @@ pub fn request(message: RouteNetlinkMessage, flags: u16) -> io::Result<Vec<Route
             offset += (response.header.length as usize).next_multiple_of(4);
             match response.payload {
                 NetlinkPayload::InnerMessage(message) => messages.push(message),
-                NetlinkPayload::Error(error) if error.code.is_some() => return Err(error.to_io()),
+                NetlinkPayload::Error(error) if !error.is_ack() => return Err(error.to_io()),
                 _ => return Ok(messages),
             }
         }

@@ -68,7 +68,9 @@ impl Tables {
 
     pub(crate) fn remove_service(&mut self, key: &ServiceKey) -> Result<(), MapError> {
         match self.services.remove(key) {
-            Err(MapError::KeyNotFound) => Ok(()),
+            Err(MapError::SyscallError(error)) if error.io_error.kind() == std::io::ErrorKind::NotFound => {
+                Ok(())
+            }
             result => result,
         }
     }
@@ -88,14 +90,14 @@ impl Tables {
         let maglev: Box<MaglevTable> =
             members.into_boxed_slice().try_into().map_err(|_other_length| Error::Full("places"))?;
         let mut ring = Ring::create(1, 0)?;
-        ring.set(0, *maglev, 0)?;
+        ring.set(0, &maglev, 0)?;
         Ok(self.rings.set(service, &ring, 0)?)
     }
 
     /// Registers an interface's MAC address, by which the program recognizes frames for this node.
     pub(crate) fn put_interface(&mut self, interface: &Interface) -> Result<(), MapError> {
         let [a, b, c, d, e, f] = interface.mac;
-        self.interfaces.insert(interface.index, u64::from_ne_bytes([a, b, c, d, e, f, 0, 0]), 0)
+        self.interfaces.insert(&interface.index, &u64::from_ne_bytes([a, b, c, d, e, f, 0, 0]), 0)
     }
 
     /// A service's counters, summed over all CPUs.

@@ -36,7 +36,7 @@ impl Clock {
     fn tick(&self, wall_ms: u64) -> u64 {
         let wall = wall_ms << COUNTER_BITS;
         let next_after = |last: u64| wall.max(last.saturating_add(1));
-        match self.last.fetch_update(Ordering::AcqRel, Ordering::Acquire, |last| Some(next_after(last))) {
+        match self.last.try_update(Ordering::AcqRel, Ordering::Acquire, |last| Some(next_after(last))) {
             Ok(last) | Err(last) => next_after(last),
         }
     }

@@ -213,7 +213,7 @@ fn encode_key(key: u64) -> Bytes {
 /// Returns a value that is half compressible, like text.
 fn value(mut seed: u64) -> Bytes {
     let mut value = vec![b'v'; VALUE_BYTES];
-    for word in value[..VALUE_BYTES / 2].chunks_exact_mut(8) {
+    for word in value[..VALUE_BYTES / 2].as_chunks_mut::<8>().0 {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         word.copy_from_slice(&seed.to_le_bytes());
     }

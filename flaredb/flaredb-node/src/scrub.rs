@@ -48,7 +48,7 @@ impl Scrubber {
     /// Verifies the next part of the database and the next log file in each interval, until it is dropped.
     pub(crate) async fn run(self, schedule: Schedule) {
         let mut cursor = VerifyCursor::default();
-        for turn in 0.. {
+        for turn in 0..usize::MAX {
             sleep(schedule.every).await;
             if let Err(error) = self.verify_tables(&mut cursor, schedule.bytes_max).await {
                 tracing::error!(?error, "the database failed its verification");

@@ -89,7 +89,6 @@ enum Command {
 }
 
 /// The entry point of the `flaredb` binary.
-#[must_use]
 pub fn main() -> ExitCode {
     match Cli::try_parse() {
         Err(error) => failure::usage(&error),

@@ -123,7 +123,7 @@ impl Clock {
     fn tick(&self, wall_ms: u64) -> u64 {
         let wall = wall_ms << COUNTER_BITS;
         let step = |last: u64| Some(wall.max(last.saturating_add(1)));
-        match self.last.fetch_update(Ordering::AcqRel, Ordering::Acquire, step) {
+        match self.last.try_update(Ordering::AcqRel, Ordering::Acquire, step) {
             Ok(last) | Err(last) => wall.max(last.saturating_add(1)),
         }
     }

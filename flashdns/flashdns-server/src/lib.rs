@@ -64,7 +64,6 @@ pub use metadata::backends::{ChainFireMetadataStore, FlareDbMetadataStore};
 pub use server::FlashDns;
 
 /// Runs the server's command line. Binaries call this, so that the server is compiled once, in this crate.
-#[must_use]
 #[inline(never)]
 pub fn main() -> std::process::ExitCode {
     photon_runtime::run::<FlashDns>()

@@ -66,9 +66,8 @@ impl Page {
     fn read(document: &Element) -> Result<Self, S3Error> {
         let is_encoded = document.child_text("EncodingType") == "url";
         // A key that is not valid UTF-8 cannot be requested, so it is left encoded.
-        let text = |text: &str| {
-            Some(text).filter(|_| is_encoded).and_then(decode_value).unwrap_or_else(|| text.to_owned())
-        };
+        let text =
+            |text: &str| is_encoded.then_some(text).and_then(decode_value).unwrap_or_else(|| text.to_owned());
         let parse_entry = |entry: &Element| Listed {
             key: text(entry.child_text("Key")),
             version: Some(entry.child_text("VersionId").to_owned()).filter(|version| !version.is_empty()),

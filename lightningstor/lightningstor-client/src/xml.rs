@@ -21,19 +21,19 @@ impl Element {
         loop {
             match reader.read_event().ok()? {
                 Event::Start(start) => {
-                    let name = String::from_utf8_lossy(start.local_name().as_ref()).into_owned();
+                    let name = start.local_name().as_ref().to_owned();
                     stack.push(Self { name, ..Self::default() });
                 }
                 Event::End(_) => {
                     let element = stack.pop()?;
                     stack.last_mut()?.children.push(element);
                 }
-                Event::Text(text) => stack.last_mut()?.text.push_str(&text.decode().ok()?),
-                Event::CData(text) => stack.last_mut()?.text.push_str(&text.decode().ok()?),
+                Event::Text(text) => stack.last_mut()?.text.push_str(&text),
+                Event::CData(text) => stack.last_mut()?.text.push_str(&text),
                 Event::GeneralRef(entity) => match entity.resolve_char_ref().ok()? {
                     Some(character) => stack.last_mut()?.text.push(character),
                     None => {
-                        let text = resolve_predefined_entity(&entity.decode().ok()?)?;
+                        let text = resolve_predefined_entity(&entity)?;
                         stack.last_mut()?.text.push_str(text);
                     }
                 },

@@ -73,7 +73,7 @@ impl Summary {
         if !is_intact || nonce != extent.nonce || end != extent.pages().ok()? {
             return None;
         }
-        let entries = body.chunks_exact(ENTRY_BYTES).map(|entry| {
+        let entries = body.as_chunks::<ENTRY_BYTES>().0.iter().map(|entry| {
             let (id, mut rest) = entry.split_first_chunk()?;
             Some(Entry { id: BlockId::decode(*id), page: rest.get_u32(), bytes: rest.get_u32() })
         });

@@ -100,6 +100,11 @@ impl S3 {
         let catalog = objects.catalog.clone();
         let mut limits = s3s::config::S3Config::default();
         limits.xml_max_body_size = XML_BYTES_MAX;
+        // The handlers check an upload's length, and need the headers as they were sent.
+        limits.put_object_max_size = None;
+        limits.normalize_content_length = false;
+        // `x-id` must not select another operation than the one that the rest of the request names.
+        limits.operation_id_routing = false;
         let access = Access(objects.clone());
         let mut codec = S3ServiceBuilder::new(Codec::new(objects, access.clone(), region.clone()));
         codec.set_access(MeteredAccess(access));

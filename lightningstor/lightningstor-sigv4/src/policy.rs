@@ -173,7 +173,7 @@ impl Condition {
 
 fn all_values_match(form: Form<'_>, field: &str, predicate: impl Fn(&str) -> bool) -> bool {
     let Some(name) = field.strip_prefix('$') else { return false };
-    let bucket = Some(form.bucket).filter(|_| name.eq_ignore_ascii_case("bucket"));
+    let bucket = name.eq_ignore_ascii_case("bucket").then_some(form.bucket);
     let mut values = bucket.into_iter().chain(form.values(name)).peekable();
     values.peek().is_some() && values.all(predicate)
 }

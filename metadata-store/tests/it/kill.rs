@@ -27,7 +27,7 @@ async fn acknowledged_commits_survive_kill_9() {
 /// Prints each acknowledged commit. Also exits if the parent closes the pipe.
 async fn write_until_killed(dir: &Path) {
     let store = EmbeddedStore::open(dir, NAMESPACE, TIMEOUT).await.unwrap();
-    for number in 0.. {
+    for number in 0..u32::MAX {
         let key = format!("/suite/{number}");
         let version = store.create(&key, Bytes::from_static(b"{}")).await.unwrap();
         let mut out = std::io::stdout().lock();

@@ -59,7 +59,6 @@ use crate::{
 };
 
 /// The entry point of `photon`. `servers` specifies where to find the server programs.
-#[must_use]
 pub fn main(servers: Servers) -> ExitCode {
     let mut command = convention::command();
     let args = dns::escape_dash_values(std::env::args_os());

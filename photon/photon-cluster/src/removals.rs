@@ -80,7 +80,7 @@ impl Removals for Publisher {
 /// Polls the other nodes for this voter's removal. The process is not ready before the first round ends.
 pub async fn watch(credential_store: CredentialStore, condition: Condition) {
     condition.not_ready("checking whether this node was removed");
-    for round in 0.. {
+    for round in 0..usize::MAX {
         match poll(&credential_store, round).await {
             Ok(None) => condition.ok(),
             Ok(Some(message)) => {

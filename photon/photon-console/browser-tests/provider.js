@@ -21,7 +21,7 @@ const FORM = `<!doctype html><title>Provider</title>
 
 const newKey = () => generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey.export({ format: "jwk" });
 
-/** @type {(token: string, changes: Values, key: import("node:crypto").JsonWebKey) => string} */
+/** @type {(token: string, changes: Values, key: import("node:crypto").webcrypto.JsonWebKey) => string} */
 function signAgain(token, changes, key) {
   const [header, payload] = token.split(".");
   const claims = { ...JSON.parse(`${Buffer.from(payload, "base64url")}`), ...changes };

@@ -22,10 +22,10 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
+use photon_runtime::https::crypto_provider;
 use photon_runtime::{BoxError, Budget, BudgetPermit, StartError, Tasks, TlsConfig};
 use rustls::{
     ServerConfig,
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
 use tokio::{
@@ -73,7 +73,7 @@ impl Identity {
     fn load(&self) -> Result<TlsAcceptor, StartError> {
         let read = || -> Result<_, BoxError> {
             let chain = CertificateDer::pem_file_iter(&self.cert)?.collect::<Result<_, _>>()?;
-            Ok(ServerConfig::builder_with_provider(Arc::new(default_provider()))
+            Ok(ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
                 .with_safe_default_protocol_versions()?
                 .with_no_client_auth()
                 .with_single_cert(chain, PrivateKeyDer::from_pem_file(&self.key)?)?)

@@ -41,7 +41,6 @@ pub use self::{
 };
 
 /// Runs the server's command line. Binaries call this, so that the server is compiled once, in this crate.
-#[must_use]
 #[inline(never)]
 pub fn main() -> std::process::ExitCode {
     photon_runtime::run::<PhotonJoin>()

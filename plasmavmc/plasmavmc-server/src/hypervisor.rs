@@ -120,7 +120,6 @@ use crate::{
 const GUARD_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The `main` function of `plasmavmc-guard`, for use in a multi-call binary.
-#[must_use]
 pub fn guard() -> ExitCode {
     supervise::guard_main()
 }

@@ -61,7 +61,6 @@ use plasmavmc_records::{hardware, io_limits, lifecycle, platform};
 pub use server::PlasmaVmc;
 
 /// Runs the server's command line. Binaries call this, so that the server is compiled once, in this crate.
-#[must_use]
 #[inline(never)]
 pub fn main() -> std::process::ExitCode {
     photon_runtime::run::<PlasmaVmc>()

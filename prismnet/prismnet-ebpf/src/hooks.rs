@@ -6,6 +6,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ffi::{CStr, CString},
     fs, io, mem,
     path::{Path, PathBuf},
     thread,
@@ -17,7 +18,7 @@ use aya::{
     programs::{
         ProgramError, SchedClassifier, TcAttachType,
         links::{FdLink, LinkOrder, PinnedLink},
-        tc::{self, NlOptions, SchedClassifierLink, SchedClassifierLinkId, TcAttachOptions, TcHandle},
+        tc::{self, NlOptions, SchedClassifierLink, SchedClassifierLinkId, TcAttach, TcHandle},
     },
     util::KernelVersion,
 };
@@ -216,15 +217,14 @@ fn attach(program: &mut SchedClassifier, pin: &Path, interface: u32, entry_point
 /// a second link for the same program.
 fn create_link(
     program: &mut SchedClassifier,
-    device: &str,
+    device: &CStr,
     entry_point: &str,
 ) -> Result<SchedClassifierLinkId, ProgramError> {
     let start = Instant::now();
     loop {
         let order =
             if LAN_ENTRY_POINTS.contains(&entry_point) { LinkOrder::first() } else { LinkOrder::last() };
-        match program.attach_with_options(device, attach_type(entry_point), TcAttachOptions::TcxOrder(order))
-        {
+        match program.attach(device, TcAttach::Tcx { attach_type: attach_type(entry_point), order }) {
             Err(ProgramError::SyscallError(error))
                 if error.io_error.kind() == io::ErrorKind::AlreadyExists
                     && start.elapsed() < LINK_RELEASE_TIMEOUT =>
@@ -237,15 +237,19 @@ fn create_link(
 }
 
 /// Attaches the program as a tc filter, replacing any earlier version.
-fn attach_filter(program: &mut SchedClassifier, device: &str, entry_point: &str) -> Result<(), ProgramError> {
-    let direction = attach_type(entry_point);
+fn attach_filter(
+    program: &mut SchedClassifier,
+    device: &CStr,
+    entry_point: &str,
+) -> Result<(), ProgramError> {
+    let parent = TcHandle::from(attach_type(entry_point));
     let priority = priority(entry_point);
-    let existing = SchedClassifierLink::attached(device, direction, priority, HANDLE, None)?;
+    let existing = SchedClassifierLink::attached(device, parent, priority, HANDLE, None)?;
     let id = program.attach_to_link(existing).or_else(|_not_attached| {
         // Filters need a clsact qdisc. Ignore errors: another program may have added it.
         drop(tc::qdisc_add_clsact(device));
         let options = NlOptions { priority, handle: HANDLE, classid: None };
-        program.attach_with_options(device, direction, TcAttachOptions::Netlink(options))
+        program.attach(device, TcAttach::Netlink { parent, options })
     })?;
     // Leak the handle so that the filter outlives the process.
     mem::forget(program.take_link(id)?);
@@ -259,7 +263,7 @@ fn detach(pin: &Path, interface: u32, entry_point: &str) -> Result<(), Error> {
     if let Ok(device) = interface_name(interface) {
         drop(SchedClassifierLink::attached(
             &device,
-            attach_type(entry_point),
+            attach_type(entry_point).into(),
             priority(entry_point),
             HANDLE,
             None,
@@ -268,8 +272,8 @@ fn detach(pin: &Path, interface: u32, entry_point: &str) -> Result<(), Error> {
     Ok(ignore_not_found(fs::remove_dir(pin))?)
 }
 
-fn interface_name(interface: u32) -> io::Result<String> {
-    Ok(if_indextoname(interface)?.to_string_lossy().into_owned())
+fn interface_name(interface: u32) -> io::Result<CString> {
+    Ok(if_indextoname(interface)?)
 }
 
 fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {

@@ -134,7 +134,7 @@ impl IsolationMaps {
         }
         let written = self.written.take();
         let source = desired.tunnel_source.map(octets).unwrap_or_default();
-        self.tunnel_source.set(0, source, 0).map_err(|error| table_error("tunnel_source", error))?;
+        self.tunnel_source.set(0, &source, 0).map_err(|error| table_error("tunnel_source", error))?;
         let closed = sync(&mut self.closed, written.as_ref().map(closed_rows), &closed_rows(desired));
         let closed = closed.map_err(|error| table_error("closed", error))?;
 
@@ -227,7 +227,7 @@ fn sync_counters<const N: usize>(
             map.remove(&key)?;
         }
     }
-    desired.into_iter().try_for_each(|key| map.insert(key, [0; N], 0))
+    desired.into_iter().try_for_each(|key| map.insert(&key, &[0; N], 0))
 }
 
 /// Read access to the program's flows.

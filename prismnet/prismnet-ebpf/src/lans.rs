@@ -164,7 +164,7 @@ impl LanMaps {
             }
         }
         for (interface, port) in new {
-            self.leases.insert(interface, lease_row(&port.addresses, tick + INITIAL_LEASE_TICKS), 0)?;
+            self.leases.insert(interface, &lease_row(&port.addresses, tick + INITIAL_LEASE_TICKS), 0)?;
         }
         Ok(())
     }
@@ -182,9 +182,9 @@ fn lease_row(addresses: &BTreeSet<IpAddr>, expiry: u32) -> [u8; LEASES_BYTES] {
     ipv6.sort_by_key(|address| Reverse(**address));
     let mut row = [0; LEASES_BYTES];
     let slots = [ipv4].into_iter().chain(ipv6.into_iter().map(Some));
-    for (slot, address) in row.chunks_exact_mut(LEASE_BYTES).zip(slots) {
+    for (slot, address) in row.as_chunks_mut::<LEASE_BYTES>().0.iter_mut().zip(slots) {
         if let Some(address) = address {
-            slot.copy_from_slice(&concat_padded::<LEASE_BYTES>(&[&octets(*address), &expiry.to_ne_bytes()]));
+            *slot = concat_padded(&[&octets(*address), &expiry.to_ne_bytes()]);
         }
     }
     row
@@ -192,8 +192,9 @@ fn lease_row(addresses: &BTreeSet<IpAddr>, expiry: u32) -> [u8; LEASES_BYTES] {
 
 fn parse_leases(row: &[u8], tick: u32) -> BTreeSet<IpAddr> {
     let is_current =
-        |slot: &&[u8]| read_array(slot, 16).is_some_and(|expiry| u32::from_ne_bytes(expiry) > tick);
-    row.chunks_exact(LEASE_BYTES).filter(is_current).filter_map(|slot| read_address(slot, 0)).collect()
+        |slot: &[u8]| read_array(slot, 16).is_some_and(|expiry| u32::from_ne_bytes(expiry) > tick);
+    let (slots, _) = row.as_chunks::<LEASE_BYTES>();
+    slots.iter().filter(|slot| is_current(*slot)).filter_map(|slot| read_address(slot, 0)).collect()
 }
 
 fn lan_key(interface: u32, vlan: u16) -> [u8; 8] {

@@ -13,6 +13,9 @@ use prismnet_fabric::{
 
 /// The format version of the tables that userspace writes. Increment it when one of them changes in
 /// `bpf/layout.h`. Tables of other versions are not reused.
+///
+/// A change of a table's type, capacity or flags needs a new version too, here or in [`FLOW_FORMAT`]: the
+/// loader rejects a pinned map that differs from its definition.
 pub(crate) const FORMAT: u32 = 1;
 /// The format version of the tables that the program writes. Flows survive an upgrade if it is unchanged.
 pub(crate) const FLOW_FORMAT: u32 = 3;

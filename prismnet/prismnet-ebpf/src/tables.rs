@@ -239,7 +239,7 @@ impl Tables {
             return Ok(false);
         }
         let settings = layout::settings(epoch.wrapping_add(1).max(1), desired);
-        self.settings.set(0, settings, 0).map_err(|error| table_error("settings", error))?;
+        self.settings.set(0, &settings, 0).map_err(|error| table_error("settings", error))?;
         Ok(interfaces != desired)
     }
 
@@ -248,7 +248,7 @@ impl Tables {
         let previous = self.settings.get(&0, 0).map_err(|error| table_error("settings", error))?;
         let (epoch, interfaces) = layout::read_settings(&previous);
         let settings = layout::settings(epoch.wrapping_add(1).max(1), interfaces);
-        self.settings.set(0, settings, 0).map_err(|error| table_error("settings", error))
+        self.settings.set(0, &settings, 0).map_err(|error| table_error("settings", error))
     }
 
     /// Returns the number of flow log records lost because the ring buffer was full.

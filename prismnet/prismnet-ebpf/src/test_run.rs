@@ -120,7 +120,7 @@ impl Steps {
         origin: Origin,
         frame: &[u8],
     ) -> Result<TestRun, Error> {
-        self.0.set(0, [0_u8; STEPS_BYTES], 0).map_err(|error| table_error("steps", error))?;
+        self.0.set(0, &[0_u8; STEPS_BYTES], 0).map_err(|error| table_error("steps", error))?;
         let name = if matches!(origin, Origin::Guest(_)) { "guest" } else { "overlay" };
         let entry_point = program.program(&format!("prismnet_{name}")).ok_or(Error::Missing(name))?;
         let entry_point =
@@ -179,7 +179,8 @@ fn parse_disposition(context_out: &[u8]) -> Option<Disposition> {
 fn parse_steps(bytes: &[u8]) -> Vec<Step> {
     let count = read_array(bytes, 0).map_or(0, u32::from_ne_bytes);
     let count = usize::try_from(count).unwrap_or(STEPS_MAX).min(STEPS_MAX);
-    bytes[8..].chunks_exact(STEP_BYTES).take(count).filter_map(parse_step).collect()
+    let (steps, _) = bytes[8..].as_chunks::<STEP_BYTES>();
+    steps.iter().take(count).filter_map(|step| parse_step(step)).collect()
 }
 
 /// Parses `struct step` and `enum decision` of `bpf/layout.h`.

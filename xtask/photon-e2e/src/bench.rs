@@ -108,6 +108,13 @@ pub(crate) enum Bench {
         #[arg(long, value_name = "FILE")]
         json: Option<PathBuf>,
     },
+    /// Compare static files and HTTP/2 uploads with Caddy's, and measure the CPU time of managed DNS names. Needs
+    /// root and micromamba.
+    SiteFeatures {
+        /// Write the figures as JSON to this file as well.
+        #[arg(long, value_name = "FILE")]
+        json: Option<PathBuf>,
+    },
     /// Measure `photon node check` and the CPU time at rest, on three nodes with many instances and objects.
     /// Needs root and about 10 GiB of disk space.
     NodeCheck {
@@ -192,6 +199,12 @@ pub(crate) async fn run(bench: Bench) -> Result<()> {
         }
         Bench::Sites { json } => {
             let figures = scripted::measure("large_cloud/sites.sh", Vec::new()).await?;
+            figures.into_iter().for_each(results::note_figure);
+            (Vec::new(), json)
+        }
+        Bench::SiteFeatures { json } => {
+            let peers = vec![("PEERS", xtask::peer_stores::install()?.display().to_string())];
+            let figures = scripted::measure("large_cloud/site_features.sh", peers).await?;
             figures.into_iter().for_each(results::note_figure);
             (Vec::new(), json)
         }

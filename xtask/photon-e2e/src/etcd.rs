@@ -74,7 +74,7 @@ pub(crate) struct Ports {
 /// Allocates free ports for `nodes` nodes.
 pub(crate) fn free_ports(nodes: usize) -> Result<Vec<Ports>> {
     let ports = ports::free(3 * nodes)?;
-    let ports = ports.chunks_exact(3);
+    let ports = ports.as_chunks::<3>().0.iter();
     Ok(ports.map(|port| Ports { client: port[0], peer: port[1], admin: port[2] }).collect())
 }
 

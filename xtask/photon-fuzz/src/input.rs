@@ -71,7 +71,12 @@ pub(crate) fn put(file: &mut Vec<u8>, offset: usize, data: &[u8]) {
 
 /// Corrects the checksum of each tar header, which would otherwise reject almost every mutation.
 pub(crate) fn fix_tar_checksums(file: &mut [u8]) {
-    for block in file.chunks_exact_mut(TAR_BLOCK_BYTES).filter(|block| block[257..].starts_with(b"ustar")) {
+    for block in file
+        .as_chunks_mut::<TAR_BLOCK_BYTES>()
+        .0
+        .iter_mut()
+        .filter(|block| block[257..].starts_with(b"ustar"))
+    {
         block[TAR_CHECKSUM].fill(b' ');
         let sum: u32 = block.iter().copied().map(u32::from).sum();
         block[TAR_CHECKSUM].copy_from_slice(format!("{sum:07o}\0").as_bytes());

@@ -104,7 +104,8 @@ enum Command {
     /// Benchmark a service against its peers in the same run: `flaredb` and `chainfire` (etcd), `dns` (NSD,
     /// Knot, BIND), `lightningstor` (MinIO), `fiberlb` (HAProxy, nginx), `prismnet` (OVN, a bridge, nftables)
     /// or `plasmavmc` (plain QEMU, libvirt). `idle` measures the CPU time and memory of nodes at rest,
-    /// `sites` the cost of many load balancers, and `node-check` the time of `photon node check` in a large cloud.
+    /// `sites` the cost of many load balancers, `site-features` static files, uploads and
+    /// managed names, and `node-check` the time of `photon node check` in a large cloud.
     ///
     /// Options: --json FILE, --rounds N, --seconds S, --filter TEXT. Most peers come
     /// from Debian unstable, unless you pass --host-peers. `record SECTION FILE` updates the benchmark page.

@@ -53,7 +53,7 @@ const DAEMONS: [(&str, &str); 15] = [
 ];
 
 /// This version must support the rustdoc JSON format of the workspace's Rust version.
-const SEMVER_CHECKS_VERSION: &str = "0.51.0";
+const SEMVER_CHECKS_VERSION: &str = "0.52.0";
 
 /// How much is set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,6 +4,7 @@
 use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
 
 use anyhow::Result;
+use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 
 use crate::{cache, process::output};
@@ -15,7 +16,7 @@ use crate::{cache, process::output};
 /// When the packages cannot be installed, or the copy fails.
 pub fn stage(root: &Path, target: &Path) -> Result<()> {
     let source = root.join("photon/photon-console");
-    let digest = format!("{:x}", Sha256::digest(fs::read(source.join("package-lock.json"))?));
+    let digest = HEXLOWER.encode(&Sha256::digest(fs::read(source.join("package-lock.json"))?));
     let tools = cache::dir()?.join(format!("suites/console-{digest:.16}"));
     fs::create_dir_all(&tools)?;
     let lock = fs::File::create(tools.join("lock"))?;

@@ -170,7 +170,7 @@ impl ApplyContext<'_, '_> {
         revision: &Revision,
         range: &RangeRequest,
     ) -> Result<RangeResponse, StoreError> {
-        let unfinished = Some(revision.number()).filter(|_| !revision.is_empty());
+        let unfinished = (!revision.is_empty()).then(|| revision.number());
         Ok(select::range(&mut self.view(unfinished), range, None)?.0)
     }
 

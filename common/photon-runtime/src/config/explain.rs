@@ -17,7 +17,7 @@ pub(super) fn explain(error: Error, origin: Option<Origin>, found: Option<Value>
         Value::Dict(..) => Some("a table".to_owned()),
         value => serde_json::to_string(&value).ok(),
     });
-    let (actual, accepted) = match error.kind {
+    let (actual, accepted) = match error.kind.clone() {
         Kind::InvalidType(_, expected) if expected == secret::EXPECTED => {
             let found = secret::HIDDEN.to_owned();
             return ConfigError::Invalid { origin, key, found, accepted: expected };

@@ -29,9 +29,10 @@ pub(crate) fn reload_signal(is_takeover_enabled: bool) -> Option<Signal> {
 }
 
 /// Starts a successor with this process's command line on each SIGHUP.
-pub(crate) async fn spawn_successors(hangups: Option<Signal>) -> Infallible {
-    let Some(mut hangups) = hangups else { return pending().await };
-    while hangups.recv().await.is_some() {
+pub(crate) async fn spawn_successors(mut hangups: Option<Signal>) -> Infallible {
+    while let Some(hangups) = &mut hangups
+        && hangups.recv().await.is_some()
+    {
         tracing::info!("received SIGHUP; starting a successor process");
         // After a successful takeover this process exits first, so any result here is a failure.
         match run_successor().await {

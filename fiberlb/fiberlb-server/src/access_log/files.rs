@@ -75,9 +75,9 @@ impl LogFiles {
         }
         let mut file = File::options().create(true).read(true).append(true).mode(0o640).open(current)?;
         // A crash or a full disk may have left half a line.
-        let mut last = [b'\n'];
+        let mut last = *b"\n";
         file.read_at(&mut last, file.metadata()?.len().saturating_sub(1))?;
-        if last != [b'\n'] {
+        if last != *b"\n" {
             file.write_all(b"\n")?;
         }
         file.write_all(&batch.lines)

@@ -11,7 +11,7 @@ use rtnetlink::{
     packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE},
     packet_route::{
         RouteNetlinkMessage::{DelAddress, GetAddress, NewAddress},
-        address::{AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, CacheInfo},
+        address::{AddressAttribute, AddressCacheInfo, AddressFlags, AddressHeaderFlags, AddressMessage},
     },
 };
 
@@ -74,13 +74,13 @@ fn address_message(interface: u32, address: IpAddr) -> AddressMessage {
 fn expiring_address_message(interface: u32, address: IpAddr, lifetime_s: u32) -> AddressMessage {
     // The preferred lifetime stays 0, so the address is never chosen as the source of outgoing connections.
     let mut message = address_message(interface, address);
-    let mut lifetimes = CacheInfo::default();
+    let mut lifetimes = AddressCacheInfo::default();
     lifetimes.ifa_valid = lifetime_s;
     message.attributes.push(AddressAttribute::CacheInfo(lifetimes));
     if address.is_ipv6() {
         // Skip duplicate address detection: the address must work immediately, even if another node still has
         // it.
-        message.attributes.push(AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute));
+        message.attributes.push(AddressAttribute::Flags(AddressFlags::NoDad | AddressFlags::NoPrefixRoute));
     }
     message
 }

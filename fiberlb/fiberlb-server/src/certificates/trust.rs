@@ -4,10 +4,10 @@ use std::fmt::Display;
 
 use fiberlb_proto::v1::CertificateSpec;
 use memchr::memmem;
+use photon_runtime::https::crypto_provider;
 use rustls::{
     RootCertStore,
     client::WebPkiServerVerifier,
-    crypto::ring::default_provider,
     pki_types::{CertificateRevocationListDer, Der, TrustAnchor, pem::PemObject as _},
 };
 use x509_parser::parse_x509_crl;
@@ -103,7 +103,7 @@ pub(super) fn parse_crls(field: &str, file: &[u8]) -> Result<Option<String>, Inv
         name_constraints: None,
     };
     let roots = RootCertStore { roots: vec![dummy_anchor] };
-    let builder = WebPkiServerVerifier::builder_with_provider(roots.into(), default_provider().into());
+    let builder = WebPkiServerVerifier::builder_with_provider(roots.into(), crypto_provider().into());
     match builder.with_crls(crls.into_iter().filter(|crl| !lacks_extensions(crl))).build() {
         Ok(_verifier) => Ok(Some(text)),
         Err(error) => Err(reject(&error)),

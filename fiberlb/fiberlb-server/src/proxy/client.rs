@@ -418,7 +418,7 @@ impl Client {
         if upstream.is_reused && has_no_response && matches!(failure, Failure::MemberGone(_)) {
             // The member closed an idle connection just as it was reused. This does not count against its
             // health.
-            pending.next_member = Some(upstream.member).filter(|_| may_retry);
+            pending.next_member = may_retry.then_some(upstream.member);
             return if may_retry { Ok(()) } else { Err(failure) };
         }
         self.record_member_failure(&pending.route, &upstream.member, &failure);

@@ -61,7 +61,7 @@ impl ConnectionLimit {
 
     fn try_increment(&self, capacity: u32) -> bool {
         let increment = |in_use: u32| (capacity == 0 || in_use < capacity).then_some(in_use + 1);
-        self.in_use.fetch_update(Relaxed, Relaxed, increment).is_ok()
+        self.in_use.try_update(Relaxed, Relaxed, increment).is_ok()
     }
 
     /// Wakes all waiters so that they check the limit again.

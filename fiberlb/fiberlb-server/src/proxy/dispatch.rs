@@ -54,8 +54,7 @@ pub(crate) async fn serve_connection(
     let client = addresses.client.ip();
     // A trusted proxy skipped the access check, so check its client now. Check direct clients again, because
     // the rules may have changed while they waited for a permit.
-    let guest =
-        if is_proxied { handling.admit(client) } else { Some(guest).filter(|_| handling.allows(client)) };
+    let guest = if is_proxied { handling.admit(client) } else { handling.allows(client).then_some(guest) };
     let Some(guest) = guest else { return };
     if route.listener.is_tcp {
         // TCP has no error response, so just close.

@@ -180,7 +180,8 @@ fn parse_client_hello(mut bytes: &[u8]) -> Option<DetectedProtocol> {
 
 #[cfg(test)]
 mod tests {
-    use rustls::{ClientConfig, ClientConnection, RootCertStore, crypto::ring::default_provider};
+    use photon_runtime::https::crypto_provider;
+    use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
     use super::*;
 
@@ -193,7 +194,7 @@ mod tests {
 
     #[test]
     fn fragmented_client_hello_yields_its_name() {
-        let builder = ClientConfig::builder_with_provider(default_provider().into());
+        let builder = ClientConfig::builder_with_provider(crypto_provider().into());
         let builder = builder.with_safe_default_protocol_versions().unwrap();
         let mut config = builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
         config.max_fragment_size = Some(64);

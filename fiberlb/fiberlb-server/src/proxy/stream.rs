@@ -79,8 +79,8 @@ fn try_write(stream: &TcpStream, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     if slices.iter().map(|slice| slice.len()).sum::<usize>() > COALESCE_BYTES_MAX {
         return stream.try_write_vectored(slices);
     }
-    let mut coalesced = SmallVec::<[u8; COALESCE_BYTES_MAX]>::new();
-    slices.iter().for_each(|slice| coalesced.extend_from_slice(slice));
+    let mut coalesced = SmallVec::<u8, COALESCE_BYTES_MAX>::new();
+    slices.iter().for_each(|slice| coalesced.extend_from_slice_copy(slice));
     stream.try_write(&coalesced)
 }
 

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use photon_runtime::https::crypto_provider;
 use rustls::{
     CipherSuite, SupportedCipherSuite, SupportedProtocolVersion,
-    crypto::{CryptoProvider, ring::default_provider},
+    crypto::CryptoProvider,
     version::{TLS12, TLS13},
 };
 
@@ -31,7 +32,7 @@ pub(crate) fn ciphers() -> impl Iterator<Item = &'static str> {
 /// A crypto provider restricted to the configured ciphers. As in HAProxy, a TLS version with no cipher in the
 /// list keeps its defaults.
 pub(super) fn provider(policy: &TlsOptionsRecord) -> Arc<CryptoProvider> {
-    let mut provider = default_provider();
+    let mut provider = crypto_provider();
     let is_configured = |suite: &SupportedCipherSuite| {
         let name = CIPHERS.iter().find(|(_, candidate)| *candidate == suite.suite()).map(|(name, _)| *name);
         name.is_some_and(|name| policy.ciphers.iter().any(|configured| configured == name))

@@ -5,6 +5,7 @@ mod legacy_crl;
 use std::sync::{Arc, LazyLock};
 
 use photon_runtime::https;
+use photon_runtime::https::crypto_provider;
 use rustls::{
     CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::{
@@ -12,7 +13,6 @@ use rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_name,
     },
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::{ParsedCertificate, WebPkiClientVerifier, danger::ClientCertVerifier},
 };
@@ -37,7 +37,7 @@ pub(super) fn client_verifier(
     }
     let roots = trust_store.ca.as_ref().map_or_else(RootCertStore::empty, |ca| ca.roots());
     let crls = trust_store.crl.iter().flat_map(|crl| crl.crls_with_extensions());
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), default_provider().into());
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), crypto_provider().into());
     let verifier = verifier.with_crls(crls);
     let legacy_crls = LegacyCrls::new(trust_store)?;
     let verifier = if legacy_crls.is_some() { verifier.allow_unknown_revocation_status() } else { verifier };
@@ -61,7 +61,7 @@ pub(super) fn member_verifier(
     }
     let roots = trust_store.ca.as_ref().map_or_else(|| Arc::clone(&SYSTEM_ROOTS), |ca| ca.roots().into());
     let crls = trust_store.crl.iter().flat_map(|crl| crl.crls_with_extensions());
-    let verifier = WebPkiServerVerifier::builder_with_provider(roots, default_provider().into());
+    let verifier = WebPkiServerVerifier::builder_with_provider(roots, crypto_provider().into());
     let verifier = verifier.with_crls(crls);
     let legacy_crls = LegacyCrls::new(trust_store)?;
     let verifier = if legacy_crls.is_some() { verifier.allow_unknown_revocation_status() } else { verifier };
@@ -181,6 +181,6 @@ impl ServerCertVerifier for NoVerifier {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        default_provider().signature_verification_algorithms.supported_schemes()
+        crypto_provider().signature_verification_algorithms.supported_schemes()
     }
 }

@@ -72,7 +72,7 @@ fn encode(fields: [u64; 3]) -> Vec<u8> {
 }
 
 fn decode(file: &[u8], slot: usize) -> Option<[u64; 3]> {
-    let record = file.chunks_exact(RECORD_BYTES).nth(slot)?;
+    let record = file.as_chunks::<RECORD_BYTES>().0.get(slot)?;
     let fields = record.as_chunks().0.first_chunk::<3>()?.map(u64::from_be_bytes);
     (encode(fields) == record).then_some(fields)
 }

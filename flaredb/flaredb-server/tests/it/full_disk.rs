@@ -117,7 +117,7 @@ async fn exhausted_inodes_are_named() {
 
     // Only a new log segment or table needs an inode.
     let write = async {
-        for index in 0_u32.. {
+        for index in 0..u32::MAX {
             client.cas_put("notes", index.to_string(), vec![7; 500_000], 0).await.ok();
         }
     };

@@ -337,7 +337,7 @@ impl<'a> Reply<'a> {
         // The CD bit is meant for resolvers; an authoritative server clears it (RFC 4035 §3.1.6).
         head[3] = self.rcode.0.to_le_bytes()[0] & 0xf;
         let counts = [self.questions, self.counts[0], self.counts[1], self.counts[2]];
-        for (dest, count) in head[4..].chunks_exact_mut(2).zip(counts) {
+        for (dest, count) in head[4..].as_chunks_mut::<2>().0.iter_mut().zip(counts) {
             dest.copy_from_slice(&count.to_be_bytes());
         }
         head

@@ -69,7 +69,7 @@ fn apply_modifiers(modifiers: &str, number: u64) -> Option<String> {
     let width: usize =
         parts.next().map_or(Some(0), |width| width.parse().ok()).filter(|width| *width <= WIDTH_MAX)?;
     let number = number.checked_add_signed(offset)?;
-    Some(match parts.next().unwrap_or("d") {
+    let text = match parts.next().unwrap_or("d") {
         "d" => format!("{number:0width$}"),
         "o" => format!("{number:0width$o}"),
         "x" => format!("{number:0width$x}"),
@@ -77,8 +77,8 @@ fn apply_modifiers(modifiers: &str, number: u64) -> Option<String> {
         "n" => nibbles(&format!("{number:x}"), width),
         "N" => nibbles(&format!("{number:X}"), width),
         _ => return None,
-    })
-    .filter(|_| parts.next().is_none())
+    };
+    parts.next().is_none().then_some(text)
 }
 
 /// Reverses the digits and joins them with dots, as in IPv6 reverse zones. `width` includes the dots.

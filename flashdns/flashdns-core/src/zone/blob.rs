@@ -78,7 +78,7 @@ impl<'a> Blob<'a> {
 
     /// The compression pointers in the RDATA, sorted by offset.
     pub(crate) fn fixups(&self) -> impl Iterator<Item = Fixup> + 'a {
-        self.fixups.chunks_exact(FIXUP_BYTES).filter_map(Fixup::read)
+        self.fixups.as_chunks::<FIXUP_BYTES>().0.iter().filter_map(|bytes| Fixup::read(bytes))
     }
 
     /// Time to live of the set.

@@ -122,7 +122,7 @@ impl Batch {
     }
 
     fn prepare_receive(&mut self) {
-        let slots = self.queries.chunks_exact_mut(RECEIVE_BYTES).zip(&mut self.vectors);
+        let slots = self.queries.as_chunks_mut::<RECEIVE_BYTES>().0.iter_mut().zip(&mut self.vectors);
         let metadata = self.addresses.iter_mut().zip(&mut self.controls);
         for (((query, vector), (address, control)), header) in slots.zip(metadata).zip(&mut self.receives) {
             vector.iov_base = query.as_mut_ptr().cast();
@@ -141,7 +141,7 @@ impl Batch {
 
     /// Iterates over the first `received` datagrams.
     pub(crate) fn queries(&self, received: usize) -> impl Iterator<Item = &[u8]> {
-        let slots = self.queries.chunks_exact(RECEIVE_BYTES).zip(&self.receives).take(received);
+        let slots = self.queries.as_chunks::<RECEIVE_BYTES>().0.iter().zip(&self.receives).take(received);
         slots.map(|(query, header)| received_bytes(query, header))
     }
 
@@ -155,7 +155,7 @@ impl Batch {
     ) -> usize {
         let received = received.min(BATCH_SIZE);
         self.pending = 0;
-        let mut queries = self.queries.chunks_exact(RECEIVE_BYTES);
+        let mut queries = self.queries.as_chunks::<RECEIVE_BYTES>().0.iter();
         let mut replies = self.replies.chunks_exact_mut(self.reply_bytes);
         for slot in 0..received {
             let (Some(query), Some(reply)) = (queries.next(), replies.next()) else { break };

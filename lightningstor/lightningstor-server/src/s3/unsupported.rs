@@ -39,7 +39,7 @@ const CHILDREN: [(&str, &[&str]); 20] = [
     ("VersioningConfiguration", &["MfaDelete", "Status"]),
 ];
 
-/// Elements of AWS and MinIO that `s3s` would report as malformed XML.
+/// Elements of AWS and MinIO that `s3s` would ignore, or report as malformed XML.
 const UNIMPLEMENTED_ELEMENTS: [&str; 8] = [
     "ChecksumMD5",
     "ChecksumSHA512",
@@ -117,7 +117,7 @@ pub(super) fn find_element(document: &str) -> Option<String> {
             Event::Eof => return None,
             _ => continue,
         };
-        let name = std::str::from_utf8(element.name().into_inner()).ok()?;
+        let name = element.name().into_inner();
         let allowed = open.last().copied().flatten();
         if allowed.is_some_and(|allowed| !allowed.contains(&name)) || UNIMPLEMENTED_ELEMENTS.contains(&name) {
             return Some(name.chars().take(64).collect());

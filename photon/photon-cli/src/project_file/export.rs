@@ -9,6 +9,7 @@ use super::{
     kinds::{
         balancing::{LOAD_BALANCER, SITE},
         firewall::{DEFAULT_INGRESS, EGRESS, RULE},
+        site,
     },
     resource::{Id, Resource, Resources, of_kind},
     shorthand::expand_one,
@@ -38,7 +39,7 @@ pub(super) fn resources(state: &State) -> Resources {
             _ => continue,
         };
         if let Some((candidate, parts)) =
-            candidates.into_iter().find_map(|candidate| verify(candidate, &plain))
+            candidates.into_iter().find_map(|candidate| verify(candidate, &plain, state))
         {
             for replaced in parts.iter().chain([resource]) {
                 resources.remove(&replaced.id);
@@ -71,11 +72,17 @@ fn without_defaults(observed: &Observed) -> Resource {
     resource
 }
 
-fn verify(candidate: Resource, plain: &Resources) -> Option<(Resource, Vec<Resource>)> {
+fn verify(candidate: Resource, plain: &Resources, state: &State) -> Option<(Resource, Vec<Resource>)> {
     let (whole, parts) = expand_one(candidate.clone(), plain).ok()?;
     let is_same = |expanded: &Resource| {
         let Some(actual) = plain.get(&expanded.id) else { return false };
         actual.kind.fields.iter().all(|field| {
+            // A listener leaves out what it inherits, and an older site's own settings are unknown.
+            let is_setting = site::settings().any(|(own, other)| [own.key, other.key].contains(&field.key));
+            if let Some(value) = expanded.values.get(field.key).filter(|_| is_setting) {
+                let current = state.resources[&expanded.id].resource.values.get(field.key);
+                return current.is_none_or(|current| current == value);
+            }
             let value = |resource: &Resource| {
                 resource.values.get(field.key).cloned().unwrap_or_else(|| resource.default(field))
             };
@@ -111,7 +118,8 @@ fn balancer(balancer: &Resource, plain: &Resources) -> Vec<Resource> {
     }
     if is_site {
         candidate.take("replace-forwarded-headers");
-        for key in ["host", "certificate", "dns-name"] {
+        let settings = site::settings().map(|(_, field)| field.key);
+        for key in ["host", "certificate", "dns-name", "redirect"].into_iter().chain(settings) {
             let value = balancer.values.get(format!("site-{key}"));
             if let Some(value) = value.filter(|value| key != "host" || **value != json!([name])) {
                 candidate.values[key] = value.clone();

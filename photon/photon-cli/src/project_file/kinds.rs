@@ -29,7 +29,7 @@ use super::{
 
 /// In the order of creation: a kind refers only to earlier ones. Members follow access rules, so that a new site
 /// is never served unprotected.
-pub(super) static ALL: [&Kind; 28] = [
+pub(super) static ALL: [&Kind; 29] = [
     &storage::NAMESPACE,
     &dns::ZONE,
     &dns::RECORD,
@@ -55,6 +55,7 @@ pub(super) static ALL: [&Kind; 28] = [
     &balancing::POOL,
     &listener::LISTENER,
     &listener::POLICY,
+    &listener::SITE_POLICY,
     &access::SITE_RULE,
     &access::LISTENER_RULE,
     &balancing::MEMBER,
@@ -179,7 +180,7 @@ impl Kind {
 
     pub(super) fn children(&self) -> Vec<&'static Self> {
         if !self.includes.is_empty() {
-            return vec![&balancing::MEMBER, &access::SITE_RULE];
+            return vec![&balancing::MEMBER, &listener::SITE_POLICY, &access::SITE_RULE];
         }
         ALL.into_iter().filter(|kind| kind.parent == self.name).collect()
     }

@@ -4,7 +4,7 @@ use std::{ops::Range, path::Path};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
-use toml_edit::{ImDocument, Item, Key, TableLike};
+use toml_edit::{Document, Item, Key, TableLike};
 
 use super::{
     content::{self, Source},
@@ -32,7 +32,7 @@ pub(super) fn parse(path: &Path, text: &str, variables: &[(String, String)]) -> 
         variables: Variables::default(),
         mistakes: Vec::new(),
     };
-    match ImDocument::parse(text) {
+    match Document::parse(text) {
         Ok(document) => parser.document(document.as_table(), variables),
         // The error's own display would quote the line, which may hold a secret.
         Err(error) => {

@@ -137,7 +137,7 @@ impl<'a> Plan<'a> {
             let mut step = self.compare(resource);
             follow_dependencies(&mut step, &steps);
             pair_with_keys(&mut step, &mut steps);
-            if resource.id.kind == "policy" {
+            if resource.kind.noun == "Policy" {
                 if reordered_listener == Some(&resource.id.parent) {
                     step.repeat("position");
                 } else if step.action == Action::Create || step.change("position").is_some() {

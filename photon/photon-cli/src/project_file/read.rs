@@ -1,6 +1,6 @@
 //! Lists a project. Any failed listing fails the whole read, so a resource is never taken for absent.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future::LocalBoxFuture, stream};
@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 use super::{
     cloud::Cloud,
     json::Json as _,
-    kinds::{self, Kind, access, dns::record_name},
+    kinds::{self, Kind, access, dns::record_name, listener, site},
     objects,
     resource::{Id, ProjectFile},
     state::Listing,
@@ -189,8 +189,11 @@ async fn add_nested(listing: &mut Listing, cloud: &Cloud, depth: Depth<'_>) -> R
                 rows.push(row);
             }
         }
-        let site_rules = rows.extract_if(.., |row| row["whole_site"] == true).collect();
-        add_site_rules(listing, site_rules);
+        let copies = rows.extract_if(.., |row| row["whole_site"] == true).collect();
+        match kind {
+            "policy" => add_site_policies(listing, copies),
+            _ => add_site_rules(listing, copies),
+        }
         listing.add(kind, rows);
     }
     Ok(())
@@ -205,4 +208,18 @@ fn add_site_rules(listing: &mut Listing, mut copies: Vec<Value>) {
         seen.insert(format!("{}{}", row["parent_id"], row["name"]))
     });
     listing.add(access::SITE_RULE.name, copies);
+}
+
+/// Each listener has a copy of its site's policies, after its own. One of them stands for a key of the site.
+fn add_site_policies(listing: &mut Listing, mut copies: Vec<Value>) {
+    let mut names: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    copies.retain(|row| row["name"] != site::SITE_REDIRECT);
+    copies.retain_mut(|row| {
+        row["parent_id"] = listing.get(&row["listener_id"])["load_balancer_id"].clone();
+        let seen = names.entry(row["parent_id"].text().to_owned()).or_default();
+        let is_first = seen.insert(row["name"].text().to_owned());
+        row["position"] = seen.len().into();
+        is_first
+    });
+    listing.add(listener::SITE_POLICY.name, copies);
 }

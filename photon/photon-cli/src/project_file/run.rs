@@ -156,6 +156,11 @@ impl Runner<'_> {
                 let rules = self.cloud.list(kind.service, "ListAccessRules", request).await?;
                 rules.into_iter().find(|rule| rule["name"] == job.name()).ok_or_else(conflict)?
             }
+            "Policy" => {
+                let request =
+                    json!({ "listener": call.request["listener"], "policy": call.request["policy"] });
+                self.cloud.call(kind.service, &getter, request).await?
+            }
             // These are immutable and deleted by ID, or their requests have a precondition.
             "" | "Rule" | "KeyPair" | "Group" | "AccessKey" | "ProjectNamespace" => return Ok(None),
             _ if row["is_implied"] == true || row["state"] == "deleting" => return Ok(None),

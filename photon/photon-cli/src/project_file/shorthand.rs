@@ -218,8 +218,8 @@ fn expand_site(mut site: Resource, declared: &Resources) -> Result<(Resource, Ve
 /// A site's redirect has no position yet, and comes first.
 fn number_policies(resources: &mut Resources) {
     let mut policies: Vec<_> =
-        resources.values_mut().filter(|resource| resource.id.kind == POLICY.name).collect();
-    for siblings in policies.chunk_by_mut(|a, b| a.id.parent == b.id.parent) {
+        resources.values_mut().filter(|resource| resource.kind.noun == POLICY.noun).collect();
+    for siblings in policies.chunk_by_mut(|a, b| a.parent() == b.parent()) {
         siblings.sort_by_key(|policy| policy.values["position"].number());
         for (index, policy) in siblings.iter_mut().enumerate() {
             policy.values["position"] = (index + 1).into();

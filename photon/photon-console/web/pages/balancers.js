@@ -110,7 +110,11 @@ const Balancers = () =>
 /** @type {Page} */
 const Balancer = ({ id }) =>
   live(
-    () => Promise.all([lb.call("LoadBalancers/GetLoadBalancerStatus", { load_balancer: id }), lb.list("Certificates/ListCertificates")]),
+    () =>
+      Promise.all([
+        lb.call("LoadBalancers/GetLoadBalancerStatus", { load_balancer: id }),
+        lb.list("Certificates/ListCertificates"),
+      ]),
     ([status, certificates]) => {
       const { load_balancer, listeners, pools, problems } = status;
       const ownListeners = listeners.flatMap(({ listener }) => listener ?? []);
@@ -118,7 +122,12 @@ const Balancer = ({ id }) =>
         load_balancer && [
           heading(
             nameOf(load_balancer),
-            [editSite(load_balancer, ownListeners, certificates), editBalancer(load_balancer), createPool(load_balancer), deleteBalancer(load_balancer)],
+            [
+              editSite(load_balancer, ownListeners, certificates),
+              editBalancer(load_balancer),
+              createPool(load_balancer),
+              deleteBalancer(load_balancer),
+            ],
             [badge(...balancerHealth(status)), mono(load_balancer.dns_name || load_balancer.vip_address)],
           ),
           warningBanners(problems),

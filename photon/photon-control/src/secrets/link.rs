@@ -11,11 +11,12 @@ use photon_cluster::{
     secrets::{Ledger, Peer, Peers, Versions},
 };
 use photon_join_proto::v1::{GetChangesRequest, secret_changes_client::SecretChangesClient};
+use photon_runtime::https::crypto_provider;
 use photon_runtime::pki::{is_proof, prove, sha256_hex};
 use rustls::{
     CertificateError, DigitallySignedStruct, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature},
+    crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
@@ -62,7 +63,7 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) fn new(store: &CredentialStore, peer: &Peer) -> Result<Self, Cause> {
-        let algorithms = ring::default_provider().signature_verification_algorithms;
+        let algorithms = crypto_provider().signature_verification_algorithms;
         let verifier = Arc::new(PinnedKey { sha256: peer.key_sha256.clone(), algorithms });
         let endpoint = Endpoint::from_shared(format!("https://{}", join_service_address(peer.address)))?;
         let endpoint =
@@ -171,7 +172,7 @@ mod tests {
         let ca = pki::create_ca("photon", validity).unwrap();
         let [pinned, other] =
             ["n1"; 2].map(|name| pki::issue_to_person(&ca, name, validity).unwrap().cert_pem);
-        let algorithms = ring::default_provider().signature_verification_algorithms;
+        let algorithms = crypto_provider().signature_verification_algorithms;
         let verifier = PinnedKey { sha256: Certified::of_pem(&pinned).unwrap().key_sha256, algorithms };
         let accepts = |pem: &str| {
             let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();

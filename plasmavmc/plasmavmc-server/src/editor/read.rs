@@ -143,5 +143,5 @@ async fn visible_image(store: &ServiceStore, project: &str, id: Uuid) -> Result<
     }
     let Some(entry) = entry else { return Ok(None) };
     let ImageRecord { is_public, is_gone, .. } = entry.decode()?;
-    Ok(Some(entry).filter(|_| (is_own || is_public) && !is_gone))
+    Ok(((is_own || is_public) && !is_gone).then_some(entry))
 }

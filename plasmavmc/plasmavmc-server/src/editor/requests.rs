@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use data_encoding::HEXLOWER;
 use metadata_store::Version;
 use photon_records::{CommitError, read};
 use plasmavmc_proto::v1::CreateInstanceRequest;
@@ -76,7 +77,7 @@ impl Transaction<'_, '_> {
 
 fn token_key(project: &str, request: &CreateInstanceRequest) -> Result<Option<String>, EditError> {
     let token = spec::validate_client_token(&request.client_token)?;
-    Ok(token.map(|token| keys::token(project, &format!("{:x}", Sha256::digest(token)))))
+    Ok(token.map(|token| keys::token(project, &HEXLOWER.encode(&Sha256::digest(token)))))
 }
 
 /// Hashes a request, to check that a retry matches the original.
@@ -96,7 +97,7 @@ fn digest(request: &CreateInstanceRequest) -> String {
             hash.update(text);
         }
     }
-    format!("{:x}", hash.finalize())
+    HEXLOWER.encode(&hash.finalize())
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 use tokio::{
     sync::mpsc,
@@ -112,7 +113,7 @@ fn write_sparse(file: File, mut pieces: mpsc::Receiver<Bytes>) -> io::Result<Wri
 }
 
 fn finalize_hex(digest: Sha256) -> String {
-    format!("{:x}", digest.finalize())
+    HEXLOWER.encode(&digest.finalize())
 }
 
 #[cfg(test)]

@@ -121,7 +121,7 @@ impl TestNode {
     pub(super) fn set_flow_count(&mut self, flows: u32) {
         let total = self.program.map_mut("total").unwrap();
         let mut total: Array<&mut MapData, u32> = total.try_into().unwrap();
-        total.set(0, flows, 0).unwrap();
+        total.set(0, &flows, 0).unwrap();
     }
 
     /// Makes every allocation of a timer fail. The kernel has no timers for a map that no process holds.

@@ -69,7 +69,7 @@ impl Devices {
 
     fn bring_up(&mut self, index: u32) -> io::Result<()> {
         if !self.links.is_up(index) {
-            let up = LinkUnspec::new_with_index(index).up().build();
+            let up = LinkUnspec::new_with_ifindex(index).up().build();
             self.netlink.execute(RouteNetlinkMessage::SetLink(up), 0)?;
             self.links.mark_up(index);
         }

@@ -81,7 +81,7 @@ pub(super) fn add_address(netlink: &mut Netlink, interface: u32, address: IpNet)
     let mut message = address_message(interface, address);
     message.attributes.push(AddressAttribute::Protocol(AddressProtocol::Other(PRISMNET_PROTOCOL)));
     if address.addr().is_ipv6() {
-        message.attributes.push(AddressAttribute::Flags(AddressFlags::Nodad));
+        message.attributes.push(AddressAttribute::Flags(AddressFlags::NoDad));
     }
     match netlink.execute(RouteNetlinkMessage::NewAddress(message), NLM_F_CREATE | NLM_F_EXCL) {
         // The address was added externally. Leave it unmarked, so that it is never removed.
@@ -97,11 +97,11 @@ pub(super) fn remove_address(netlink: &mut Netlink, interface: u32, address: IpN
 fn address_message(interface: u32, address: IpNet) -> AddressMessage {
     match address {
         IpNet::V4(address) => {
-            let message = AddressMessageBuilder::<Ipv4Addr>::new().index(interface);
+            let message = AddressMessageBuilder::<Ipv4Addr>::new().ifindex(interface);
             message.address(address.addr(), address.prefix_len()).build()
         }
         IpNet::V6(address) => {
-            let message = AddressMessageBuilder::<Ipv6Addr>::new().index(interface);
+            let message = AddressMessageBuilder::<Ipv6Addr>::new().ifindex(interface);
             message.address(address.addr(), address.prefix_len()).build()
         }
     }
@@ -144,14 +144,14 @@ pub(super) fn put_route(
     to: IpNet,
     next_hop: IpAddr,
 ) -> io::Result<()> {
-    let route = route_message(interface, to, next_hop)?;
+    let route = route_message(interface, to, next_hop);
     netlink.execute(RouteNetlinkMessage::NewRoute(route), NLM_F_CREATE | NLM_F_REPLACE)
 }
 
 /// Adds or replaces an on-link route.
 pub(super) fn put_direct_route(netlink: &mut Netlink, interface: u32, to: IpNet) -> io::Result<()> {
-    let route = RouteMessageBuilder::<IpAddr>::new().destination_prefix(to.addr(), to.prefix_len());
-    let route = route.map_err(io::Error::other)?.output_interface(interface).scope(RouteScope::Link);
+    let route = RouteMessageBuilder::<IpAddr>::new_static().destination_prefix(to.addr(), to.prefix_len());
+    let route = route.output_interface(interface).scope(RouteScope::Link);
     let route = route.protocol(RouteProtocol::Other(PRISMNET_PROTOCOL)).build();
     netlink.execute(RouteNetlinkMessage::NewRoute(route), NLM_F_CREATE | NLM_F_REPLACE)
 }
@@ -162,16 +162,16 @@ pub(super) fn remove_route(
     to: IpNet,
     next_hop: IpAddr,
 ) -> io::Result<()> {
-    netlink.execute(RouteNetlinkMessage::DelRoute(route_message(interface, to, next_hop)?), 0)
+    netlink.execute(RouteNetlinkMessage::DelRoute(route_message(interface, to, next_hop)), 0)
 }
 
-fn route_message(interface: u32, to: IpNet, next_hop: IpAddr) -> io::Result<RouteMessage> {
-    let route = RouteMessageBuilder::<IpAddr>::new().destination_prefix(to.addr(), to.prefix_len());
-    let route = route.and_then(|route| route.gateway(next_hop)).map_err(io::Error::other)?;
+fn route_message(interface: u32, to: IpNet, next_hop: IpAddr) -> RouteMessage {
+    let route = RouteMessageBuilder::<IpAddr>::new_static().destination_prefix(to.addr(), to.prefix_len());
+    let route = route.gateway(next_hop);
     // Use the interface index as the metric, so that the routes of several ports in a namespace do not
     // collide. `onlink` makes the next hop valid regardless of the interface's addresses.
     let route = route.output_interface(interface).priority(interface).onlink();
-    Ok(route.protocol(RouteProtocol::Other(PRISMNET_PROTOCOL)).build())
+    route.protocol(RouteProtocol::Other(PRISMNET_PROTOCOL)).build()
 }
 
 #[cfg(test)]
@@ -190,8 +190,8 @@ mod tests {
             let next_hop = next_hop.parse().unwrap();
             let mut message = address_message(7, address);
             let body = |message: &AddressMessage| {
-                let mut body = vec![0; message.buffer_len()];
-                message.emit(&mut body);
+                let mut body = Vec::new();
+                message.emit(&mut body).unwrap();
                 body
             };
             // An address without the protocol mark is not PrismNET's.
@@ -201,9 +201,9 @@ mod tests {
                 (parse_managed_address(7, &body(&message)), parse_managed_address(8, &body(&message))),
                 (Some(address), None)
             );
-            let message = route_message(7, to, next_hop).unwrap();
-            let mut body = vec![0; message.buffer_len()];
-            message.emit(&mut body);
+            let message = route_message(7, to, next_hop);
+            let mut body = Vec::new();
+            message.emit(&mut body).unwrap();
             assert_eq!(
                 (parse_managed_route(7, &body), parse_managed_route(8, &body)),
                 (Some((to, next_hop)), None)

@@ -28,7 +28,7 @@ pub(super) fn veth_pair(
 ) -> io::Result<()> {
     let mtu = u32::from(plug.mtu);
     let peer = LinkUnspec::new_with_name(interface).address(plug.mac.0.to_vec()).mtu(mtu);
-    let peer = InfoData::Veth(InfoVeth::Peer(peer.setns_by_fd(namespace).build()));
+    let peer = InfoData::Veth(vec![InfoVeth::Peer(peer.setns_by_fd(namespace).build())]);
     let host_end =
         LinkMessageBuilder::<LinkUnspec>::new_with_info_kind(InfoKind::Veth).name(plug.device.as_str());
     create(netlink, host_end.mtu(mtu).link_group(link_group).set_info_data(peer).build())
@@ -59,7 +59,7 @@ pub(super) fn services_link(
 ) -> io::Result<()> {
     let mac = Mac::NETWORK.0.to_vec();
     let peer = LinkMessageBuilder::<LinkUnspec>::default().address(mac.clone()).mtu(mtu);
-    let peer = InfoData::Veth(InfoVeth::Peer(peer.setns_by_fd(namespace).build()));
+    let peer = InfoData::Veth(vec![InfoVeth::Peer(peer.setns_by_fd(namespace).build())]);
     let host_end =
         LinkMessageBuilder::<LinkUnspec>::new_with_info_kind(InfoKind::Veth).name(name).address(mac);
     create(netlink, host_end.mtu(mtu).link_group(link_group).set_info_data(peer).build())
@@ -83,12 +83,12 @@ pub(super) fn create(netlink: &mut Netlink, link: LinkMessage) -> io::Result<()>
 /// Returns its new state.
 pub(super) fn adopt(netlink: &mut Netlink, name: &str, mtu: u32, link_group: u32) -> io::Result<Link> {
     let link = Link::find(netlink, name)?;
-    let message = LinkUnspec::new_with_index(link.index).link_group(link_group).mtu(mtu).build();
+    let message = LinkUnspec::new_with_ifindex(link.index).link_group(link_group).mtu(mtu).build();
     netlink.execute(RouteNetlinkMessage::SetLink(message), 0)?;
     // Otherwise the host would send neighbour and router solicitations to guests.
     let no_generation = AfSpecUnspec::Inet6(vec![AfSpecInet6::AddrGenMode(In6AddrGenMode::None)]);
     let attribute = LinkAttribute::AfSpecUnspec(vec![no_generation]);
-    let message = LinkUnspec::new_with_index(link.index).append_extra_attribute(attribute).build();
+    let message = LinkUnspec::new_with_ifindex(link.index).append_attribute(attribute).build();
     match netlink.execute(RouteNetlinkMessage::SetLink(message), 0) {
         // A kernel without IPv6 sends none anyway.
         Err(error) if error.raw_os_error() != Some(nix::libc::EAFNOSUPPORT) => Err(error),

@@ -35,9 +35,9 @@ impl DeletionQueue {
     pub(super) fn enqueue(&mut self, netlink: &mut Netlink, index: u32) -> io::Result<String> {
         let mut change = |link| ignore_enodev(netlink.execute(RouteNetlinkMessage::SetLink(link), 0));
         // Older kernels cannot rename an interface that is up.
-        change(LinkUnspec::new_with_index(index).down().build())?;
+        change(LinkUnspec::new_with_ifindex(index).down().build())?;
         let name = format!("pnx{index:x}");
-        change(LinkUnspec::new_with_index(index).name(name.as_str()).build())?;
+        change(LinkUnspec::new_with_ifindex(index).name(name.as_str()).build())?;
         self.deleting.insert(index);
         self.queued.push(index);
         Ok(name)
@@ -85,9 +85,9 @@ impl DeletionQueue {
 
 fn delete(netlink: &mut Netlink, batch: &[u32], deletion_group: u32) -> io::Result<()> {
     for index in batch {
-        let set_group = LinkUnspec::new_with_index(*index).link_group(deletion_group).build();
+        let set_group = LinkUnspec::new_with_ifindex(*index).link_group(deletion_group).build();
         ignore_enodev(netlink.execute(RouteNetlinkMessage::SetLink(set_group), 0))?;
     }
-    let whole_group = LinkUnspec::new_with_index(0).link_group(deletion_group).build();
+    let whole_group = LinkUnspec::new_with_ifindex(0).link_group(deletion_group).build();
     ignore_enodev(netlink.execute(RouteNetlinkMessage::DelLink(whole_group), 0))
 }

@@ -40,8 +40,8 @@ pub(super) fn create(
         LinkUnspec::new_with_name(device).address(mac.0.to_vec()).arp(false).link_group(link_group).build();
     let node_end = LinkMessageBuilder::<LinkUnspec>::new_with_info_kind(InfoKind::Veth)
         .name(name(index).as_str())
-        .index(index);
-    let peer_info = InfoData::Veth(InfoVeth::Peer(peer));
+        .ifindex(index);
+    let peer_info = InfoData::Veth(vec![InfoVeth::Peer(peer)]);
     let message = node_end.address(mac.0.to_vec()).arp(false).set_info_data(peer_info).build();
     create::create(netlink, message)
 }
@@ -57,7 +57,7 @@ pub(super) fn configure(netlink: &mut Netlink, index: u32, address: IpNet, mtu: 
     set_sysctl(&format!("/proc/sys/net/ipv4/conf/{name}/rp_filter"), if is_filtered { "2" } else { "0" })?;
     set_sysctl(&format!("/proc/sys/net/ipv4/conf/{name}/accept_local"), "1")?;
     addressing::add_address(netlink, index, address)?;
-    let message = LinkUnspec::new_with_index(index).mtu(mtu).up().build();
+    let message = LinkUnspec::new_with_ifindex(index).mtu(mtu).up().build();
     netlink.execute(RouteNetlinkMessage::SetLink(message), 0)
 }
 

@@ -98,7 +98,7 @@ impl Devices {
         let own_end = own_end.arp(false).mtu(bridge.mtu).link_group(self.link_group);
         create::create(
             &mut self.netlink,
-            own_end.set_info_data(InfoData::Veth(InfoVeth::Peer(peer))).build(),
+            own_end.set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer)])).build(),
         )?;
         // The kernel may have no IPv6.
         drop(fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1"));
@@ -165,7 +165,7 @@ impl Devices {
             // A card that was unused must not take an address from the guests' LAN.
             drop(fs::write(format!("/proc/sys/net/ipv6/conf/{}/accept_ra", link.name), "0"));
         }
-        let message = LinkUnspec::new_with_index(link.index).promiscuous(true).up().build();
+        let message = LinkUnspec::new_with_ifindex(link.index).promiscuous(true).up().build();
         self.netlink.execute(RouteNetlinkMessage::SetLink(message), 0)?;
         self.links.put(Link { is_up: true, is_promiscuous: true, ..link.clone() });
         Ok(())
@@ -173,7 +173,7 @@ impl Devices {
 
     pub(super) fn release_lans(&mut self, is_needed: impl Fn(u32) -> bool) {
         for index in self.promiscuous.extract_if(.., |index| !is_needed(*index)) {
-            let message = LinkUnspec::new_with_index(index).promiscuous(false).build();
+            let message = LinkUnspec::new_with_ifindex(index).promiscuous(false).build();
             if let Err(error) = ignore_enodev(self.netlink.execute(RouteNetlinkMessage::SetLink(message), 0))
             {
                 tracing::warn!(index, %error, "an interface stays in promiscuous mode");

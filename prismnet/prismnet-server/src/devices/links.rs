@@ -11,7 +11,7 @@ use rtnetlink::{
     packet_core::NLM_F_ACK,
     packet_route::{
         AddressFamily, RouteNetlinkMessage,
-        link::{LinkAttribute, LinkExtentMask, LinkFlags, LinkHeader, LinkLayerType, LinkMessage},
+        link::{LinkAttribute, LinkExtMask, LinkFlags, LinkHeader, LinkLayerType, LinkMessage},
     },
 };
 
@@ -116,7 +116,7 @@ impl Link {
 
     /// Queries an interface by index.
     pub(super) fn find_by_index(netlink: &mut Netlink, index: u32) -> io::Result<Self> {
-        Self::query(netlink, LinkUnspec::new_with_index(index).build())
+        Self::query(netlink, LinkUnspec::new_with_ifindex(index).build())
     }
 
     /// Lets the veth end `index` transmit now that its peer is up.
@@ -173,8 +173,8 @@ impl LinkEvents {
 impl Links {
     /// Dumps all interfaces, which takes a few milliseconds per thousand.
     pub(super) fn read(netlink: &mut Netlink) -> io::Result<Self> {
-        let without_statistics = LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats]);
-        let request = LinkUnspec::new_with_index(0).append_extra_attribute(without_statistics).build();
+        let without_statistics = LinkAttribute::ExtMask(LinkExtMask::SkipStats);
+        let request = LinkUnspec::new_with_ifindex(0).append_attribute(without_statistics).build();
         let mut links = Self::default();
         netlink.dump(RouteNetlinkMessage::GetLink(request), |_, body| {
             if let Some(link) = Link::parse(body) {

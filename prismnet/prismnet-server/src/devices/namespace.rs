@@ -105,7 +105,8 @@ impl Namespace {
         let mut netlink = self.run_inside(Netlink::open)?;
         let configure_error = |error| DeviceError::Configure(interface.to_owned(), error);
         let link = find_peer(&mut netlink, interface, host_index).map_err(configure_error)?;
-        let change = LinkUnspec::new_with_index(link.index).address(plug.mac.0.to_vec()).mtu(plug.mtu.into());
+        let change =
+            LinkUnspec::new_with_ifindex(link.index).address(plug.mac.0.to_vec()).mtu(plug.mtu.into());
         netlink.execute(RouteNetlinkMessage::SetLink(change.build()), 0).map_err(configure_error)?;
         let existing = addressing::addresses(&mut netlink, link.index).map_err(configure_error)?;
         for address in plug.addresses.difference(&existing) {
@@ -122,7 +123,7 @@ impl Namespace {
         for address in existing.difference(&plug.addresses) {
             addressing::remove_address(&mut netlink, link.index, *address).map_err(configure_error)?;
         }
-        let up = LinkUnspec::new_with_index(link.index).up().build();
+        let up = LinkUnspec::new_with_ifindex(link.index).up().build();
         netlink.execute(RouteNetlinkMessage::SetLink(up), 0).map_err(configure_error)?;
         let existing = addressing::routes(&mut netlink, link.index).map_err(configure_error)?;
         for (destination, next_hop) in existing.iter().filter(|(to, _)| !plug.routes.contains_key(*to)) {

@@ -8,21 +8,18 @@ use std::{
     os::fd::{AsRawFd, RawFd},
 };
 
+use nix::libc::{NETLINK_NETFILTER, NETLINK_ROUTE};
 use rtnetlink::{
-    packet_core::{
-        NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NetlinkBuffer,
-        NetlinkSerializable as _, NlasIterator,
-    },
+    packet_core::{Emitable as _, NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkBuffer, NlaBuffer},
     packet_route::RouteNetlinkMessage,
-    sys::{
-        Socket, SocketAddr,
-        protocols::{NETLINK_NETFILTER, NETLINK_ROUTE},
-    },
+    sys::{Socket, SocketAddr},
 };
 
 /// The kernel splits long replies into datagrams below this size.
 const DATAGRAM_BYTES_MAX: usize = 64 << 10;
 const HEADER_BYTES: usize = 16;
+const NLMSG_ERROR: u16 = 2;
+const NLMSG_DONE: u16 = 3;
 /// The multicast group for link events.
 const RTMGRP_LINK: u32 = 1;
 
@@ -44,18 +41,18 @@ impl Netlink {
         Self::connect(NETLINK_NETFILTER)
     }
 
-    fn connect(protocol: isize) -> io::Result<Self> {
+    fn connect(protocol: i32) -> io::Result<Self> {
         let socket = Socket::new(protocol)?;
         socket.connect(&SocketAddr::new(0, 0))?;
-        Ok(Self { socket, sequence: 0, buffer: Vec::with_capacity(DATAGRAM_BYTES_MAX) })
+        Ok(Self { socket, sequence: 0, buffer: vec![0; DATAGRAM_BYTES_MAX] })
     }
 
     /// Opens a non-blocking socket that is subscribed to link events.
     pub(super) fn listen() -> io::Result<Self> {
-        let mut socket = Socket::new(NETLINK_ROUTE)?;
+        let socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind(&SocketAddr::new(0, RTMGRP_LINK))?;
-        socket.set_non_blocking(true)?;
-        Ok(Self { socket, sequence: 0, buffer: Vec::with_capacity(DATAGRAM_BYTES_MAX) })
+        socket.set_nonblocking(true)?;
+        Ok(Self { socket, sequence: 0, buffer: vec![0; DATAGRAM_BYTES_MAX] })
     }
 
     /// Sends a request and waits for its acknowledgement.
@@ -79,8 +76,8 @@ impl Netlink {
         flags: u16,
         read: impl FnMut(u16, &[u8]),
     ) -> io::Result<()> {
-        let mut body = vec![0; message.buffer_len()];
-        message.serialize(&mut body);
+        let mut body = Vec::new();
+        message.emit(&mut body).map_err(io::Error::other)?;
         self.request(message.message_type(), flags, &body, read)
     }
 
@@ -95,8 +92,8 @@ impl Netlink {
         self.sequence = self.sequence.wrapping_add(1);
         let mut bytes = [&[0; HEADER_BYTES], body].concat();
         let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
-        let mut header = NetlinkBuffer::new(&mut bytes);
-        header.set_length(length);
+        bytes[..size_of::<u32>()].copy_from_slice(&length.to_ne_bytes());
+        let mut header = NetlinkBuffer::new(&mut bytes).map_err(io::Error::other)?;
         header.set_message_type(kind);
         header.set_flags(NLM_F_REQUEST | flags);
         header.set_sequence_number(self.sequence);
@@ -117,10 +114,9 @@ impl Netlink {
 
     /// Receives one datagram, and calls `read` with each message's sequence number, type and body.
     pub(super) fn receive(&mut self, mut read: impl FnMut(u32, u16, &[u8])) -> io::Result<()> {
-        self.buffer.clear();
-        self.socket.recv(&mut self.buffer, 0)?;
-        let mut rest = self.buffer.as_slice();
-        while let Ok(message) = NetlinkBuffer::new_checked(rest) {
+        let length = self.socket.recv(&mut self.buffer, 0)?;
+        let mut rest = &self.buffer[..length];
+        while let Ok(message) = NetlinkBuffer::new(rest) {
             let body = message.payload();
             read(message.sequence_number(), message.message_type(), body);
             rest = rest.get((HEADER_BYTES + body.len()).next_multiple_of(4)..).unwrap_or_default();
@@ -162,10 +158,15 @@ pub(super) fn parse_u32(data: &[u8]) -> Option<u32> {
     data.first_chunk().copied().map(u32::from_ne_bytes)
 }
 
-/// Calls `read` with each attribute's type and payload.
-pub(super) fn for_each_attribute(attributes: &[u8], mut read: impl FnMut(u16, &[u8])) {
-    for attribute in NlasIterator::new(attributes).flatten() {
-        read(attribute.kind(), attribute.value());
+/// Calls `read` with each attribute's type, without its flag bits, and payload.
+pub(super) fn for_each_attribute(mut attributes: &[u8], mut read: impl FnMut(u16, &[u8])) {
+    // Check for the end first, because the parser's error allocates.
+    while !attributes.is_empty()
+        && let Ok(attribute) = NlaBuffer::new(attributes)
+    {
+        read(attribute.kind_bare(), attribute.value());
+        let length = usize::from(attribute.length()).next_multiple_of(4);
+        attributes = attributes.get(length..).unwrap_or_default();
     }
 }
 
@@ -189,5 +190,16 @@ mod tests {
             attributes.push((kind, data.to_vec()))
         });
         assert_eq!(attributes, [(4, vec![1, 2, 3, 4])]);
+    }
+
+    #[test]
+    fn attribute_parsing_skips_flags_and_padding() {
+        let nested = [5_u8, 0, 1, 0x80, 7, 0, 0, 0];
+        let big_endian = [6_u8, 0, 2, 0x40, 8, 9];
+        let mut attributes = Vec::new();
+        for_each_attribute(&[&nested[..], &big_endian].concat(), |kind, data| {
+            attributes.push((kind, data.to_vec()))
+        });
+        assert_eq!(attributes, [(1, vec![7]), (2, vec![8, 9])]);
     }
 }

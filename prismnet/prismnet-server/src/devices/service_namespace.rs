@@ -72,7 +72,7 @@ impl ServiceNamespace {
         let configure_error = |error| DeviceError::Configure(SERVICES_LINK.to_owned(), error);
         let mut netlink = self.run_inside(Netlink::open)?;
         let link = namespace::find_peer(&mut netlink, SERVICES_LINK, interface).map_err(configure_error)?;
-        let up = LinkUnspec::new_with_index(link.index).arp(false).up().build();
+        let up = LinkUnspec::new_with_ifindex(link.index).arp(false).up().build();
         netlink.execute(RouteNetlinkMessage::SetLink(up), 0).map_err(configure_error)?;
         for (service_address, prefix) in SERVICES.into_iter().zip(guest_prefixes()) {
             let result = addressing::add_address(&mut netlink, link.index, service_address.into());

@@ -132,7 +132,7 @@ fn namespace_port_is_configured_and_recreated_after_deletion() {
         let mut events = LinkEvents::default();
         events.read_pending(&mut monitor).unwrap();
         assert!(!host.devices.is_changed_by(&events), "{events:?}");
-        let message = LinkUnspec::new_with_index(first.interface).build();
+        let message = LinkUnspec::new_with_ifindex(first.interface).build();
         netlink.execute(RouteNetlinkMessage::DelLink(message), 0).unwrap();
         let mut events = LinkEvents::default();
         events.read_pending(&mut monitor).unwrap();
@@ -193,7 +193,7 @@ fn tap_binding_creates_tap_device() {
 /// Gives the host side of the services link the address that the program would assign to the guest at
 /// interface 7.
 fn simulate_guest(netlink: &mut Netlink, interface: u32) {
-    let no_arp = LinkUnspec::new_with_index(interface).arp(false).build();
+    let no_arp = LinkUnspec::new_with_ifindex(interface).arp(false).build();
     netlink.execute(RouteNetlinkMessage::SetLink(no_arp), 0).unwrap();
     addressing::add_address(netlink, interface, "240.0.0.7/32".parse().unwrap()).unwrap();
     addressing::put_direct_route(netlink, interface, "169.254.169.254/32".parse().unwrap()).unwrap();
@@ -246,7 +246,7 @@ fn services_identify_guest_and_survive_link_deletion() {
             let interface = state.services.unwrap();
             simulate_guest(&mut netlink, interface);
             assert_eq!(query_services(), ("10.0.0.5".to_owned(), "10.0.0.5".to_owned()));
-            let message = LinkUnspec::new_with_index(interface).build();
+            let message = LinkUnspec::new_with_ifindex(interface).build();
             netlink.execute(RouteNetlinkMessage::DelLink(message), 0).unwrap();
             host.devices.reload().unwrap();
         }

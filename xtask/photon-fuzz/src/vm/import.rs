@@ -87,7 +87,9 @@ fn fix_vma_checksums(file: &mut [u8]) {
     let header_bytes = (u32::from_be_bytes(*length) as usize).max(60);
     let Some((header, extents)) = file.split_at_mut_checked(header_bytes) else { return };
     fix(header, 32);
-    for block in extents.chunks_exact_mut(VMA_BLOCK_BYTES).filter(|block| block.starts_with(b"VMAE")) {
+    for block in
+        extents.as_chunks_mut::<VMA_BLOCK_BYTES>().0.iter_mut().filter(|block| block.starts_with(b"VMAE"))
+    {
         fix(block, 24);
     }
 }

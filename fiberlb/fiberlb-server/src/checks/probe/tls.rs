@@ -7,9 +7,9 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
+use photon_runtime::https::crypto_provider;
 use rustls::{
     ClientConfig,
-    crypto::ring::default_provider,
     pki_types::ServerName,
     version::{TLS12, TLS13},
 };
@@ -20,7 +20,7 @@ use crate::tls::{MemberTls, NoVerifier, describe_tls_error};
 
 /// Accepts any certificate.
 pub(crate) static CONFIG: LazyLock<Result<Arc<ClientConfig>, rustls::Error>> = LazyLock::new(|| {
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_protocol_versions(&[&TLS13, &TLS12])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(NoVerifier))

@@ -87,8 +87,7 @@ mod tests {
         for (length, number) in
             (2..=5).flat_map(|length| (0..6_usize.pow(length)).map(move |number| (length, number)))
         {
-            let path: Vec<u8> = [b'/']
-                .into_iter()
+            let path: Vec<u8> = std::iter::once(b'/')
                 .chain((0..length).map(|at| b"\"<>`?a"[number / 6_usize.pow(at) % 6]))
                 .collect();
             let masked = mask(&path).unwrap_or_else(|| path.clone());

@@ -78,7 +78,7 @@ impl PipePool {
 
 impl Pipe {
     fn open() -> Option<Self> {
-        PIPES_AVAILABLE.fetch_update(Relaxed, Relaxed, |available| available.checked_sub(1)).ok()?;
+        PIPES_AVAILABLE.try_update(Relaxed, Relaxed, |available| available.checked_sub(1)).ok()?;
         match pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK) {
             Ok((read_end, write_end)) => Some(Self { write_end, read_end, bytes: 0 }),
             Err(error) => {

@@ -39,7 +39,7 @@ pub(super) fn read_sockaddr(name: &[u8; NAME_BYTES]) -> Option<SocketAddr> {
         }
         _ => return None,
     };
-    Some(address).filter(|_| port > 0)
+    (port > 0).then_some(address)
 }
 
 /// Encodes a socket address and returns its length.

@@ -69,7 +69,7 @@ impl Default for Batch {
 impl Batch {
     /// Replaces the batch's contents with the socket's pending datagrams, and returns their number.
     pub(super) fn receive(&mut self, socket: BorrowedFd<'_>) -> io::Result<usize> {
-        let slots = self.data.chunks_exact_mut(DATAGRAM_BYTES).zip(&mut self.vectors);
+        let slots = self.data.as_chunks_mut::<DATAGRAM_BYTES>().0.iter_mut().zip(&mut self.vectors);
         let metadata = self.names.iter_mut().zip(&mut self.controls);
         for (((slot, vector), (name, control)), header) in slots.zip(metadata).zip(&mut self.headers) {
             *vector = libc::iovec { iov_base: slot.as_mut_ptr().cast(), iov_len: slot.len() };

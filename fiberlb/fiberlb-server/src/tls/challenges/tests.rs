@@ -1,8 +1,7 @@
 //! Tests of handshakes by a validating CA and by ordinary clients during an ACME order.
 
-use rustls::{
-    ClientConfig, ClientConnection, Connection, Error, ServerConnection, crypto::ring::default_provider,
-};
+use photon_runtime::https::crypto_provider;
+use rustls::{ClientConfig, ClientConnection, Connection, Error, ServerConnection};
 use x509_parser::parse_x509_certificate;
 
 use super::*;
@@ -36,7 +35,7 @@ fn transfer(from: &mut Connection, to: &mut Connection) -> Result<(), Error> {
 
 /// The certificate presented to a client that offers these ALPN protocols.
 fn presented_certificate(tls: &Tls, protocols: &[&[u8]]) -> Result<Vec<u8>, Error> {
-    let config = ClientConfig::builder_with_provider(default_provider().into());
+    let config = ClientConfig::builder_with_provider(crypto_provider().into());
     let config = config.with_safe_default_protocol_versions().unwrap().dangerous();
     let mut config = config.with_custom_certificate_verifier(Arc::new(NoVerifier)).with_no_client_auth();
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();

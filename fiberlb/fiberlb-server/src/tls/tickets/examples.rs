@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
+use photon_runtime::https::crypto_provider;
 use rustls::{
     ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection, SupportedProtocolVersion,
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
     server::ProducesTickets,
 };
@@ -47,7 +47,7 @@ pub(super) fn session(version: &'static SupportedProtocolVersion) -> (Vec<u8>, C
     let (server_chain, server_key) = self_signed(&["a.example"]);
     let (client_chain, client_key) = signed(&root, "ada", 1);
     let key = |pem: &str| PrivateKeyDer::from_pem_slice(pem.as_bytes()).unwrap();
-    let provider = Arc::new(default_provider());
+    let provider = Arc::new(crypto_provider());
     let recorder = Arc::new(SessionRecorder::default());
 
     let ca_record = Some(Arc::new(trust_record(root.pem(), String::new())));

@@ -9,11 +9,11 @@ use std::{
     sync::Arc,
 };
 
+use photon_runtime::https::crypto_provider;
 use rustls::{
     CertRevocationListError, CertificateError, DigitallySignedStruct, DistinguishedName, Error,
     SignatureScheme,
     client::danger::HandshakeSignatureValid,
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, UnixTime},
     server::danger::{ClientCertVerified, ClientCertVerifier},
 };
@@ -102,7 +102,7 @@ fn has_signed(authority: &CertificateDer<'_>, list: &CertificateRevocationList<'
     let signature = &list.signature_value.data;
     // The CRL's declared algorithm is ignored: a signature that verifies under any algorithm was made with
     // this key.
-    let mut algorithms = default_provider().signature_verification_algorithms.all.iter();
+    let mut algorithms = crypto_provider().signature_verification_algorithms.all.iter();
     may_sign
         && authority.subject().as_raw() == list.issuer().as_raw()
         && algorithms.any(|algorithm| algorithm.verify_signature(key, signed_data, signature).is_ok())

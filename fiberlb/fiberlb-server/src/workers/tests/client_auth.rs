@@ -7,9 +7,9 @@ use std::{
     time::Duration,
 };
 
+use photon_runtime::https::crypto_provider;
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion,
-    crypto::ring::default_provider,
     pki_types::{PrivateKeyDer, pem::PemObject as _},
     version::{TLS12, TLS13},
 };
@@ -41,7 +41,7 @@ fn connect(
 ) -> Client {
     let mut roots = RootCertStore::empty();
     roots.add(read_chain(server_pem).remove(0)).unwrap();
-    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(crypto_provider()));
     let builder = builder.with_protocol_versions(&[version]).unwrap().with_root_certificates(roots);
     let config = match identity {
         None => builder.with_no_client_auth(),

@@ -10,9 +10,9 @@ use std::{
 
 use fiberlb_http::Reply;
 use http::Response;
+use photon_runtime::https::crypto_provider;
 use rustls::{
     RootCertStore, ServerConfig, ServerConnection, StreamOwned,
-    crypto::ring::default_provider,
     pki_types::{PrivateKeyDer, pem::PemObject as _},
     server::WebPkiClientVerifier,
 };
@@ -43,7 +43,7 @@ type MemberTlsStream = StreamOwned<ServerConnection, TcpStream>;
 /// `client_ca` is set.
 fn server(issuer: &Ca, host: &str, client_ca: Option<&str>) -> ServerConfig {
     let (certificate, key) = signed(issuer, host, 1);
-    let provider = Arc::new(default_provider());
+    let provider = Arc::new(crypto_provider());
     let verifier = match client_ca {
         None => WebPkiClientVerifier::no_client_auth(),
         Some(client_ca) => {

@@ -8,9 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use photon_runtime::https::crypto_provider;
 use rustls::{
     ClientConfig, ClientConnection, HandshakeKind, RootCertStore, StreamOwned, SupportedProtocolVersion,
-    crypto::ring::default_provider,
     version::{TLS12, TLS13},
 };
 
@@ -31,7 +31,7 @@ pub(super) fn client_config(
 ) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add(read_chain(certificate).remove(0)).unwrap();
-    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(crypto_provider()));
     let builder = builder.with_protocol_versions(&[version]).unwrap();
     Arc::new(builder.with_root_certificates(roots).with_no_client_auth())
 }

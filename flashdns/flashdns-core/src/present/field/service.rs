@@ -216,7 +216,7 @@ fn format_value(kind: ValueKind, value: &[u8]) -> Option<Option<String>> {
         }
         ValueKind::Protocols => text = format_protocols(value)?,
     }
-    Some(Some(text)).filter(|_| !value.is_empty())
+    (!value.is_empty()).then_some(Some(text))
 }
 
 fn format_list(mut value: &[u8], item: impl Fn(&mut &[u8]) -> Option<String>) -> Option<String> {

@@ -198,7 +198,7 @@ impl Worker {
         let secrets: WebhookSecrets = serde_json::from_str(secrets.expose())
             .map_err(|_quotes_secret| invalid_settings("unknown format"))?;
         let url = secrets.url.parse().map_err(invalid_settings)?;
-        let limited_project = Some(project.as_str()).filter(|_| !is_unrestricted);
+        let limited_project = (!is_unrestricted).then_some(project.as_str());
         let addresses = self.shared.destinations.resolve(&url, limited_project).await?;
         let sender = Arc::new(Sender::new(secrets, addresses, tls_config(ca_pem).map_err(invalid_settings)?));
         self.sender = Some((Instant::now(), Arc::clone(&sender)));

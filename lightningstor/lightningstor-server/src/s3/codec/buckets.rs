@@ -89,7 +89,7 @@ pub(super) async fn create_bucket(
     }
 
     let location = Some(format!("/{}", input.bucket));
-    Ok(S3Response::new(CreateBucketOutput { location }))
+    Ok(S3Response::new(CreateBucketOutput { location, bucket_arn: None }))
 }
 
 pub(super) async fn delete_bucket(
@@ -145,6 +145,7 @@ pub(super) async fn list_buckets(
     // Regions are included only if the request has a filter or pagination parameter.
     let is_partial = *input != ListBucketsInput::default();
     let entries = page.iter().map(|bucket| Bucket {
+        bucket_arn: None,
         name: Some(bucket.name.clone()),
         creation_date: Some(timestamp(bucket.record.created_unix_ms)),
         bucket_region: is_partial.then(|| codec.region.clone()),

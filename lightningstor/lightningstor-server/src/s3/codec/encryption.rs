@@ -6,20 +6,14 @@ use lightningstor_md5::{Md5, Piece, update};
 use s3s::{
     S3Error, S3ErrorCode, S3Request, S3Response, S3Result,
     dto::{
-        DeleteBucketEncryptionInput, DeleteBucketEncryptionOutput, GetBucketEncryptionInput,
-        GetBucketEncryptionOutput, PutBucketEncryptionInput, PutBucketEncryptionOutput, ServerSideEncryption,
-        ServerSideEncryptionByDefault, ServerSideEncryptionRule,
+        BlockedEncryptionTypes, DeleteBucketEncryptionInput, DeleteBucketEncryptionOutput, EncryptionType,
+        GetBucketEncryptionInput, GetBucketEncryptionOutput, PutBucketEncryptionInput,
+        PutBucketEncryptionOutput, ServerSideEncryption, ServerSideEncryptionByDefault,
+        ServerSideEncryptionConfiguration, ServerSideEncryptionRule,
     },
-    xml::{DeError, Deserializer, SerializeContent as _},
 };
 
-use super::{
-    Codec, OperationResult, RequestDocument, authorized_bucket,
-    documents::{Writer, custom_response},
-    invalid, not_configured,
-    request_body::{BLOCKED_TYPES, find_blocked_types},
-    unsupported_feature,
-};
+use super::{Codec, OperationResult, authorized_bucket, invalid, not_configured, unsupported_feature};
 use crate::{
     metadata::records::BucketRecord,
     objects::Encryption,
@@ -29,9 +23,6 @@ use crate::{
 
 const SSE_HEADER: HeaderName = HeaderName::from_static("x-amz-server-side-encryption");
 const AES: HeaderValue = HeaderValue::from_static("AES256");
-/// The values of `EncryptionType`.
-const NO_TYPE: &str = "NONE";
-const CUSTOMER_KEYS: &str = "SSE-C";
 
 /// The names of the headers that carry an SSE-C key.
 struct CustomerKeyHeaders {
@@ -136,38 +127,25 @@ pub(super) async fn get_bucket_encryption(
         kms_master_key_id: None,
         sse_algorithm: ServerSideEncryption::from_static(ServerSideEncryption::AES256),
     };
+    let blocked_type = |blocks| if blocks { EncryptionType::SSE_C } else { EncryptionType::NONE };
     let rule = ServerSideEncryptionRule {
         apply_server_side_encryption_by_default: record.encrypts.then_some(by_default),
         bucket_key_enabled: Some(record.has_bucket_key),
+        blocked_encryption_types: record.blocks_customer_keys.map(|blocks| BlockedEncryptionTypes {
+            encryption_type: Some(vec![EncryptionType::from_static(blocked_type(blocks))]),
+        }),
     };
-    let write_rule = |writer: &mut Writer<'_>| {
-        rule.serialize_content(writer)?;
-        let Some(blocks) = record.blocks_customer_keys else { return Ok(()) };
-        let blocked_type = if blocks { CUSTOMER_KEYS } else { NO_TYPE };
-        writer.element(BLOCKED_TYPES, |writer| writer.content("EncryptionType", blocked_type))
-    };
-    let output = GetBucketEncryptionOutput::default();
-    custom_response("ServerSideEncryptionConfiguration", output, |_, writer| {
-        writer.element("Rule", write_rule)
-    })
+    let configuration = ServerSideEncryptionConfiguration { rules: vec![rule] };
+    Ok(S3Response::new(GetBucketEncryptionOutput {
+        server_side_encryption_configuration: Some(configuration),
+    }))
 }
 
-/// Whether a configuration blocks SSE-C, or `None` if it has no `BlockedEncryptionTypes`.
-fn parse_blocked_types(body: &RequestDocument) -> S3Result<Option<bool>> {
-    let Some(element) = find_blocked_types(body.text()).and_then(|range| body.text().get(range)) else {
-        return Ok(None);
-    };
-    let mut types: Vec<String> = Vec::new();
-    let result = Deserializer::new(element).named_element(BLOCKED_TYPES, |reader| {
-        reader.for_each_element(|reader, name| match name {
-            b"EncryptionType" => reader.content().map(|name| types.push(name)),
-            _ => Err(DeError::UnexpectedTagName),
-        })
-    });
-    result.map_err(|_malformed| S3Error::new(S3ErrorCode::MalformedXML))?;
-    match &types[..] {
-        [] => Ok(Some(false)),
-        [name] if name == NO_TYPE || name == CUSTOMER_KEYS => Ok(Some(name == CUSTOMER_KEYS)),
+fn is_customer_key_blocked(blocked: &BlockedEncryptionTypes) -> S3Result<bool> {
+    let types: Vec<&str> = blocked.encryption_type.iter().flatten().map(EncryptionType::as_str).collect();
+    match types[..] {
+        [] | [EncryptionType::NONE] => Ok(false),
+        [EncryptionType::SSE_C] => Ok(true),
         _ => Err(invalid("BlockedEncryptionTypes: expected either NONE or SSE-C")),
     }
 }
@@ -179,7 +157,8 @@ pub(super) async fn put_bucket_encryption(
     let [rule] = &request.input.server_side_encryption_configuration.rules[..] else {
         return Err(S3Error::new(S3ErrorCode::MalformedXML));
     };
-    let blocks_customer_keys = request.extensions.get().map(parse_blocked_types).transpose()?.flatten();
+    let blocks_customer_keys =
+        rule.blocked_encryption_types.as_ref().map(is_customer_key_blocked).transpose()?;
     let by_default = rule.apply_server_side_encryption_by_default.as_ref();
     if let Some(by_default) = by_default {
         let has_kms_key = by_default.kms_master_key_id.as_ref().is_some_and(|id| !id.is_empty());

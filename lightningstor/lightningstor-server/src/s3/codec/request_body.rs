@@ -7,7 +7,6 @@
 
 use std::{
     mem,
-    ops::Range,
     sync::{Arc, OnceLock},
 };
 
@@ -15,7 +14,6 @@ use bytes::Bytes;
 use futures::stream;
 use http::{Method, Request, Uri};
 use lightningstor_sigv4::{Algorithm, Checksum, decode_value};
-use quick_xml::{Reader, events::Event};
 use s3s::{S3Error, S3ErrorCode, S3Result, dto::StreamingBlob};
 use sync_wrapper::SyncStream;
 
@@ -31,9 +29,6 @@ const OBJECT_SUBRESOURCES: [&str; 4] = ["acl", "legal-hold", "retention", "taggi
 /// A request's document, available once `s3s` has read it. Carried in the request's extensions.
 #[derive(Debug, Clone, Default)]
 pub(in crate::s3) struct RequestDocument(Arc<OnceLock<Result<Bytes, DocumentError>>>);
-
-/// An element of a bucket's encryption rule that `s3s` rejects. The handler reads it from the document.
-pub(super) const BLOCKED_TYPES: &str = "BlockedEncryptionTypes";
 
 /// The reason why a document was rejected.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -62,7 +57,6 @@ impl RequestDocument {
         }
         let document = Self::default();
         let declared = declared_checksums(request)?;
-        let is_encryption = has_parameter(request.uri(), &["encryption"]);
         let body = mem::take(request.body_mut());
         let slot = document.clone();
         let outcome = outcome.clone();
@@ -70,7 +64,7 @@ impl RequestDocument {
             let result = read_and_verify(body, &declared, &outcome).await;
             // The body is read only once, so the slot is still empty.
             drop(slot.0.set(result.clone()));
-            result.map(|document| if is_encryption { without_blocked_types(document) } else { document })
+            result
         };
         *request.body_mut() = StreamingBlob::wrap(SyncStream::new(stream::once(read))).into();
         request.extensions_mut().insert(document.clone());
@@ -115,31 +109,6 @@ fn has_parameter(uri: &Uri, names: &[&str]) -> bool {
         let name = decode_value(pair.split('=').next().unwrap_or_default());
         name.is_some_and(|name| names.contains(&&*name))
     })
-}
-
-/// The position of the first [`BLOCKED_TYPES`] element in a document.
-pub(super) fn find_blocked_types(document: &[u8]) -> Option<Range<usize>> {
-    let mut reader = Reader::from_reader(document);
-    loop {
-        let start = reader.buffer_position();
-        match reader.read_event().ok()? {
-            Event::Empty(element) if element.name().as_ref() == BLOCKED_TYPES.as_bytes() => {}
-            Event::Start(element) if element.name().as_ref() == BLOCKED_TYPES.as_bytes() => {
-                reader.read_to_end(element.name()).ok()?;
-            }
-            Event::Eof => return None,
-            _ => continue,
-        }
-        return Some(usize::try_from(start).ok()?..usize::try_from(reader.buffer_position()).ok()?);
-    }
-}
-
-/// Overwrites [`BLOCKED_TYPES`] with spaces, which keeps the document's length.
-fn without_blocked_types(document: Bytes) -> Bytes {
-    let Some(range) = find_blocked_types(&document) else { return document };
-    let mut blanked = document.to_vec();
-    blanked.get_mut(range).unwrap_or_default().fill(b' ');
-    blanked.into()
 }
 
 fn targets_bucket(uri: &Uri) -> bool {

@@ -130,8 +130,8 @@ fn rule_calls(job: &Job<'_>) -> Result<Vec<Call>> {
     Ok([call].into_iter().chain(enable_after_rule(job)).collect())
 }
 
-/// Any listener stands for its site. The one that the rule was read from may be deleted by now.
-fn site_listener(job: &Job<'_>) -> Result<Value> {
+/// Any listener stands for its site. The one that a rule or policy was read from may be deleted by now.
+pub(super) fn site_listener(job: &Job<'_>) -> Result<Value> {
     let listeners = of_kind(&job.plan.file.resources, "listener", "");
     let declared = listeners
         .iter()

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{
     DESCRIPTION, ENABLED, FILE_MARK, Kind, TAGS,
-    access::LISTENER_RULE,
+    access::{LISTENER_RULE, site_listener},
     balancing::{BALANCER, TLS_CIPHERS, TLS_VERSIONS, marked},
     kind, site,
 };
@@ -171,54 +171,68 @@ const HEADER: Syntax = Syntax {
     },
 };
 
-pub(in crate::project_file) static POLICY: Kind = Kind {
-    parent: "listener",
-    fields: &[
-        field("position", "position").following().hidden(),
-        field("if", "rules").syntax(&CONDITION).or("path starts with /").always_sent(),
-        field("to-pool", "weighted_pools").syntax(&SHARE).read("shares").following(),
-        field("to-url", "redirect_url"),
-        field("to-prefix", "redirect_prefix"),
-        field("code", "redirect_http_code").read("").or("302"),
-        extra("reject", Shape::Flag, "Respond with 403."),
-        REQUEST_HEADERS,
-        RESPONSE_HEADERS,
-        STRIP_PREFIX,
-        ENABLED,
-        DESCRIPTION,
-    ],
-    references: |policy| {
-        let shares = policy.values["to-pool"].texts().into_iter().filter_map(|text| (SHARE.parse)(text).ok());
-        shares.map(|share| ("to-pool", Id::new("pool", share["pool"].text()))).collect()
-    },
-    rows: |rows, listing| {
-        rows.retain(|row| row["whole_site"] != true || row["name"] != site::SITE_REDIRECT);
-        for row in rows {
-            let mut shares = row["weighted_pools"].items().to_vec();
-            if shares.len() < 2 && row["redirect_pool_id"] != "" {
-                shares = vec![json!({ "pool": row["redirect_pool_id"], "weight": 1 })];
+const POLICY_FIELDS: &[Field] = &[
+    field("position", "position").following().hidden(),
+    field("if", "rules").syntax(&CONDITION).or("path starts with /").always_sent(),
+    field("to-pool", "weighted_pools").syntax(&SHARE).read("shares").following(),
+    field("to-url", "redirect_url"),
+    field("to-prefix", "redirect_prefix"),
+    field("code", "redirect_http_code").read("").or("302"),
+    extra("reject", Shape::Flag, "Respond with 403."),
+    REQUEST_HEADERS,
+    RESPONSE_HEADERS,
+    STRIP_PREFIX,
+    ENABLED,
+    DESCRIPTION,
+];
+
+pub(in crate::project_file) static POLICY: Kind = policy("policy", "listener");
+pub(in crate::project_file) static SITE_POLICY: Kind = policy("site-policy", "load-balancer");
+
+const fn policy(name: &'static str, parent: &'static str) -> Kind {
+    Kind {
+        parent,
+        key: "policy",
+        fields: POLICY_FIELDS,
+        references: |policy| {
+            let shares =
+                policy.values["to-pool"].texts().into_iter().filter_map(|text| (SHARE.parse)(text).ok());
+            shares.map(|share| ("to-pool", Id::new("pool", share["pool"].text()))).collect()
+        },
+        rows: |rows, listing| {
+            for row in rows {
+                let mut shares = row["weighted_pools"].items().to_vec();
+                if shares.len() < 2 && row["redirect_pool_id"] != "" {
+                    shares = vec![json!({ "pool": row["redirect_pool_id"], "weight": 1 })];
+                }
+                for share in &mut shares {
+                    share["pool"] = listing.name(&share["pool"]).into();
+                }
+                row["shares"] = shares.into();
+                let code = row["redirect_http_code"].as_u64().filter(|code| *code > 0).unwrap_or(302);
+                row["extra"] = json!({ "reject": row["action"] == "reject", "code": code });
+                row["declared"]["file"] = marked(row, FILE_MARK).into();
             }
-            for share in &mut shares {
-                share["pool"] = listing.name(&share["pool"]).into();
-            }
-            row["shares"] = shares.into();
-            let code = row["redirect_http_code"].as_u64().filter(|code| *code > 0).unwrap_or(302);
-            row["extra"] = json!({ "reject": row["action"] == "reject", "code": code });
-            row["declared"]["file"] = marked(row, FILE_MARK).into();
-        }
-        Ok(())
-    },
-    // The weight of a single pool means nothing.
-    effect: |change, _| match change.new.texts()[..] {
-        [only] if change.field.key == "to-pool" && change.old == json!([only.split('=').next()]) => None,
-        _ => Some(change.effect),
-    },
-    calls: policy_calls,
-    ..kind("policy", FiberLb, "Policy", "policy")
-};
+            Ok(())
+        },
+        // The weight of a single pool means nothing.
+        effect: |change, _| match change.new.texts()[..] {
+            [only] if change.field.key == "to-pool" && change.old == json!([only.split('=').next()]) => None,
+            _ => Some(change.effect),
+        },
+        calls: policy_calls,
+        ..kind(name, FiberLb, "Policy", "policy")
+    }
+}
 
 fn policy_calls(job: &Job<'_>) -> Result<Vec<Call>> {
     let mut call = with_whole_rewrite(job)?;
+    if job.step.resource.id.kind == SITE_POLICY.name {
+        let spec = call.request["spec"].take();
+        let name = (job.step.action != Action::Create).then(|| job.name());
+        call.request =
+            json!({ "listener": site_listener(job)?, "policy": name, "whole_site": true, "spec": spec });
+    }
     if job.step.action == Action::Delete {
         return Ok(vec![call]);
     }

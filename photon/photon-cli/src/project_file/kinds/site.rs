@@ -19,7 +19,7 @@ use crate::project_file::{
 /// The policy of a site's listener on port 80.
 pub(in crate::project_file) const HTTPS_REDIRECT: &str = "to-https";
 /// The policy that the key `site-redirect` stands for.
-pub(super) const SITE_REDIRECT: &str = "site-redirect";
+pub(in crate::project_file) const SITE_REDIRECT: &str = "site-redirect";
 
 /// The settings that a site holds for its listeners. Each is a load balancer's key and a listener's.
 pub(in crate::project_file) fn settings() -> impl Iterator<Item = (&'static Field, &'static Field)> {

@@ -41,11 +41,9 @@ impl Element {
                     parent.children.push(current);
                     current = parent;
                 }
-                Event::Text(text) => current.text.push_str(&text.decode()?),
-                Event::CData(text) => current.text.push_str(&text.decode()?),
-                Event::GeneralRef(name) => {
-                    current.text.push_str(&unescape(&format!("&{};", name.decode()?))?)
-                }
+                Event::Text(text) => current.text.push_str(&text),
+                Event::CData(text) => current.text.push_str(&text),
+                Event::GeneralRef(name) => current.text.push_str(&unescape(&format!("&{};", &*name))?),
                 Event::Eof => break,
                 _ => {}
             }
@@ -58,10 +56,10 @@ impl Element {
         let mut attributes = Vec::new();
         for attribute in start.attributes() {
             let attribute = attribute?;
-            let name = String::from_utf8_lossy(attribute.key.local_name().as_ref()).into_owned();
+            let name = attribute.key.local_name().as_ref().to_owned();
             attributes.push((name, attribute.normalized_value(XmlVersion::Implicit1_0)?.into_owned()));
         }
-        let name = String::from_utf8_lossy(start.local_name().as_ref()).into_owned();
+        let name = start.local_name().as_ref().to_owned();
         Ok(Self { name, attributes, ..Self::default() })
     }
 

@@ -22,9 +22,23 @@ const NEW_SITE = {
 /** @type {(current: Values) => Setting[]} */
 function listenerSettings(current) {
   /** @type {(name: string, label: string, hint?: string) => Setting} */
-  const number = (name, label, hint) => ({ name, label, hint, type: "number", value: Number(current[name] ?? 0), advanced: true });
+  const number = (name, label, hint) => ({
+    name,
+    label,
+    hint,
+    type: "number",
+    value: Number(current[name] ?? 0),
+    advanced: true,
+  });
   return [
-    { name: "access_log", label: "Access log", type: "checkbox", value: Boolean(current.access_log), toFlag: String, advanced: true },
+    {
+      name: "access_log",
+      label: "Access log",
+      type: "checkbox",
+      value: Boolean(current.access_log),
+      toFlag: String,
+      advanced: true,
+    },
     {
       name: "trusted_proxies",
       label: "Trusted proxies",
@@ -57,7 +71,14 @@ const siteSettings = (site, address) => [
     toFlag: Boolean,
     advanced: true,
   },
-  { name: "vip_address", label: "Address", flag: "address", hint: "Empty: all addresses of all nodes.", value: address, advanced: true },
+  {
+    name: "vip_address",
+    label: "Address",
+    flag: "address",
+    hint: "Empty: all addresses of all nodes.",
+    value: address,
+    advanced: true,
+  },
   { name: "address_pool", label: "Virtual IP from address pool", advanced: true },
 ];
 
@@ -152,7 +173,7 @@ export function editSite(balancer, listeners, certificates) {
     const entries = Object.entries(changes);
     const spec = {
       ...Object.fromEntries(entries.filter((entry) => !isInherited(entry))),
-      ...(changes.certificate === ACME && { certificate: undefined, new_certificate: { acme: {} } }),
+      ...(changes.certificate === ACME && { certificate: undefined, new_certificate: { acme: { dns_names: [] } } }),
       settings: Object.fromEntries(entries.filter(isInherited)),
     };
     return lb.call("LoadBalancers/UpdateSite", { load_balancer: balancer.id, spec });

@@ -10,7 +10,10 @@ import { amount, link, warningBanners } from "../../ui/widgets.js";
 
 /** @typedef {import("../../ui/usage.js").UsageChart<Vm.UsageFigures>} UsageChart */
 
-/** @type {(memoryLine: string) => UsageChart[]} */
+/**
+ * @param {string} memoryLine
+ * @returns {UsageChart[]}
+ */
 const charts = (memoryLine) => [
   { title: "CPU", format: percent, max: 100, lines: { used: "cpu_percent" } },
   { title: "Memory", format: bytes, max: 1024, lines: { [memoryLine]: "memory_bytes", size: "memory_total_bytes" } },

@@ -78,7 +78,7 @@ async function check(kind, path, rows, stateOf) {
     const states = await Promise.all(found.map(stateOf));
     return found.map((row, index) => ({ id: row.id ?? row.name, name: nameOf(row), kind, path, state: states[index] }));
   } catch (error) {
-    throw new Error(`No ${kind} was checked: ${asApiError(error).message}`);
+    throw new Error(`No ${kind} was checked: ${asApiError(error).message}`, { cause: error });
   }
 }
 

@@ -4,6 +4,7 @@ mod launch_spec;
 
 use std::sync::Arc;
 
+use data_encoding::HEXLOWER;
 use futures::FutureExt as _;
 use photon_runtime::{Action, Principal};
 use plasmavmc_proto::v1::{
@@ -92,7 +93,7 @@ impl LaunchSpec {
     fn token(&self, index: u32) -> String {
         match self.client_token.as_str() {
             "" => String::new(),
-            token => format!("{:x}", Sha256::digest(format!("{index}/{token}"))),
+            token => HEXLOWER.encode(&Sha256::digest(format!("{index}/{token}"))),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use data_encoding::HEXLOWER;
 use futures::{StreamExt as _, future::ready};
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{
@@ -190,7 +191,7 @@ fn name_from_token(token: &str) -> String {
     match token {
         "" => String::new(),
         _ => {
-            let digest = format!("{:x}", Sha256::digest(token));
+            let digest = HEXLOWER.encode(&Sha256::digest(token));
             format!("{TOKEN_NAME_PREFIX}{digest:.DIGITS$}")
         }
     }

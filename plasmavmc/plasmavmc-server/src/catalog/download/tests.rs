@@ -70,7 +70,7 @@ fn response(request: &str, script: &mut Script) -> Vec<u8> {
     let head = |status: &str, length: usize| format!("HTTP/1.1 {status}\r\nContent-Length: {length}\r\n\r\n");
     let length = CONTENT.len();
     if request.starts_with("GET /SUMS") {
-        let list = format!("{:x}  a.raw\n", Sha256::digest(CONTENT));
+        let list = format!("{}  a.raw\n", data_encoding::HEXLOWER.encode(&Sha256::digest(CONTENT)));
         return (head("200 OK", list.len()) + &list).into_bytes();
     }
     if request.starts_with("HEAD") {

@@ -1,7 +1,5 @@
 //! Disks that bypass the host's page cache.
 
-use std::os::fd::AsRawFd as _;
-
 use rustix::fs::{OFlags, fcntl_getfl};
 
 use super::*;

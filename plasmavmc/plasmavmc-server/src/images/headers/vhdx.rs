@@ -32,6 +32,6 @@ pub(in crate::images) fn check(file: &File) -> io::Result<Result<(), InvalidImag
 
 /// Finds the entry with the given GUID, skipping the table's header.
 fn entry(table: &[u8], header_bytes: usize, id: [u8; 16]) -> Option<&[u8]> {
-    let mut entries = table.get(header_bytes..)?.chunks_exact(ENTRY_BYTES);
-    entries.find(|entry| entry.starts_with(&id))
+    let (entries, _) = table.get(header_bytes..)?.as_chunks::<ENTRY_BYTES>();
+    Some(entries.iter().find(|entry| entry.starts_with(&id))?)
 }

@@ -99,7 +99,7 @@ type ExternalHops = Vec<(IpNet, Hop)>;
 fn external_hops(gateway: &ExternalGatewayRecord, external: &Topology) -> ExternalHops {
     let hop_via = |subnet: IpNet| {
         let is_same_family = subnet.addr().is_ipv4() == gateway.address.is_ipv4();
-        let from = Some(gateway.address).filter(|_address| gateway.translates && is_same_family);
+        let from = (gateway.translates && is_same_family).then_some(gateway.address);
         (subnet, Hop::Outside { network: external.vni, from })
     };
     external.subnets.values().map(|subnet| hop_via(subnet.cidr)).collect()

@@ -37,7 +37,7 @@ use tokio_rustls::{
         },
         crypto::{
             CryptoProvider,
-            ring::{cipher_suite::TLS13_AES_128_GCM_SHA256, default_provider, kx_group::X25519},
+            ring::{cipher_suite::TLS13_AES_128_GCM_SHA256, kx_group::X25519},
         },
         pki_types::{CertificateDer, ServerName, UnixTime},
         version::TLS13,
@@ -143,7 +143,7 @@ fn config() -> Result<ClientConfig> {
     let provider = CryptoProvider {
         cipher_suites: vec![TLS13_AES_128_GCM_SHA256],
         kx_groups: vec![X25519],
-        ..default_provider()
+        ..photon_runtime::https::crypto_provider()
     };
     let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
         .with_protocol_versions(&[&TLS13])?

@@ -25,8 +25,16 @@ declare_site 'member = ["192.168.1.20:8080"]' 'timeout-member-data = "5m"' 'addr
 apply web.toml
 listeners web.example '.timeout_member_data_ms == 300000 and .trusted_proxies == []'
 
-declare_site 'member = ["bucket:www"]'
+declare_site 'member = ["192.168.1.20:8080"]' 'policy.hidden = { if = "path starts with /hidden", reject = true }'
 apply web.toml
+for port in 443 8443; do prints status=403 visit https://web.example:$port/hidden; done
+declare_site 'member = ["192.168.1.20:8080"]' 'policy.open = { if = "path starts with /hidden/open", to-pool = "web.example" }' \
+    'policy.hidden = { if = "path starts with /hidden", reject = true }'
+apply web.toml
+prints status=200 visit https://web.example:8443/hidden/open
+
+declare_site 'member = ["bucket:www"]'
+apply web.toml --prune
 listeners web.example '.timeout_member_data_ms == 3600000 and .compression'
 echo static > index.html
 photon storage --project shop object put index.html www/index.html
@@ -63,3 +71,11 @@ mkdir certificate
 cp app.key certificate/app.example.key
 cp web.key certificate/
 is_applied exported.toml
+
+# The certificate serves until the CA has issued its successor, and every run says that it has not.
+photon lb acme enable --directory https://192.168.1.20:9/dir --roots n1/pki/ca.crt
+sed -i '/^certificate/d' plain.toml
+for _ in 1 2; do
+    refused 'was ordered, but' photon --project shop apply --yes plain.toml
+    curl -fsS --cacert web.pem --connect-to ::192.168.1.10: https://plain.example/
+done

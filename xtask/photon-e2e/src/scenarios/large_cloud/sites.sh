@@ -3,33 +3,10 @@
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../balancing/pebble.sh"
 . "$(dirname "$0")/figures.sh"
+. "$(dirname "$0")/cpu.sh"
 
 # The sites that are measured with each kind of certificate.
 BATCH=20
-mapfile -t servers < <(process n1 '^[^ ]*(fiberlb|flaredb|flashdns|prismnet) serve')
-((${#servers[@]} == 4))
-
-# Reads the processes' CPU clocks, as at_rest.py does.
-cpu_us() {
-    python3 -c 'import sys, time; print(sum(time.clock_gettime_ns(~int(pid) << 3 | 2) for pid in sys.argv[1:]) // 1000)' "${servers[@]}"
-}
-
-# measure COMMAND...: sets used_us and elapsed_us.
-measure() {
-    local before started=${EPOCHREALTIME//[!0-9]/}
-    before=$(cpu_us)
-    "$@"
-    used_us=$(($(cpu_us) - before))
-    elapsed_us=$((${EPOCHREALTIME//[!0-9]/} - started))
-}
-
-# at_rest LABEL: waits for the last checkpoint, and covers one period of the 30-second resyncs.
-at_rest() {
-    sleep 12
-    measure sleep 30
-    rest_share="$used_us / $elapsed_us"
-    figure "at rest with $1" "100 * $rest_share" '% of a core'
-}
 
 # call METHOD
 call() { call_api 7203 "photon.fiberlb.v1.LoadBalancers/$1"; }
@@ -58,6 +35,7 @@ add_sites() {
 # cost_of_site LABEL PREFIX [OPTIONS]: without the time that the servers would have used at rest.
 cost_of_site() {
     measure add_sites "${@:2}"
+    # shellcheck disable=SC2154 # They are cpu.sh's.
     figure "adding a site $1" "($used_us - $elapsed_us * $rest_share) / $BATCH / 1000" 'ms of CPU'
 }
 

@@ -54,8 +54,9 @@ impl Suite {
 
     /// Finds a test executable, whose file name ends with a hash.
     fn binary(&self, test: &str) -> Result<PathBuf> {
-        let files = fs::read_dir(self.0.join("target/debug/deps"))?;
-        let mut paths = files.filter_map(Result::ok).map(|file| file.path());
+        let units = fs::read_dir(self.0.join("target/debug/build/etcd-client"))?.flatten();
+        let files = units.filter_map(|unit| fs::read_dir(unit.path().join("out")).ok()).flatten();
+        let mut paths = files.flatten().map(|file| file.path());
         let is_executable = |path: &PathBuf| {
             let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
             path.extension().is_none() && name.starts_with(&format!("{test}-"))

@@ -47,8 +47,8 @@ impl Sink {
         let program: &mut Xdp = ebpf.program_mut("sink").context("missing sink program")?.try_into()?;
         program.load()?;
         match end {
-            End::Near => program.attach("lb0", XdpMode::Driver)?,
-            End::Far => network.at_far_end(|| Ok(program.attach("eth0", XdpMode::Driver)?))?,
+            End::Near => program.attach(c"lb0", XdpMode::Driver)?,
+            End::Far => network.at_far_end(|| Ok(program.attach(c"eth0", XdpMode::Driver)?))?,
         };
         let us = measure()?;
         let dropped: Array<_, u64> = ebpf.map("dropped").context("missing counter map")?.try_into()?;

@@ -131,7 +131,8 @@ fn encode_ip(ip: &Ip, rest: &[u8]) -> Vec<u8> {
 
 /// Fills in the IPv4 header checksum, without which routers drop the packet.
 fn with_checksum(mut packet: Vec<u8>) -> Vec<u8> {
-    let words = packet[..20].chunks_exact(2).map(|word| u32::from(u16::from_be_bytes([word[0], word[1]])));
+    let words =
+        packet[..20].as_chunks::<2>().0.iter().map(|word| u32::from(u16::from_be_bytes([word[0], word[1]])));
     let sum: u32 = words.sum();
     let sum = (sum & 0xffff) + (sum >> 16);
     let sum = (sum & 0xffff) + (sum >> 16);
