@@ -133,7 +133,7 @@ impl Validity {
 /// # Errors
 /// If `cluster` is not a valid identity segment.
 pub fn create_ca(cluster: &str, validity: Validity) -> Result<Issued, PkiError> {
-    self_sign(&first_ca_name(cluster)?, validity, &KeyPair::generate()?)
+    self_sign(&first_ca_name(cluster)?, validity, &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)
 }
 
 /// Returns `ca.cert_pem` with a new expiry in the certificate of `ca.key_pem`. Its name and key stay, so pins
@@ -192,7 +192,7 @@ pub fn certify(ca: &Issued, leaf: &Leaf, public_key: &[u8]) -> Result<String, Pk
 /// # Errors
 /// If the system's random number generator fails.
 pub fn create_key() -> Result<String, PkiError> {
-    Ok(KeyPair::generate()?.serialize_pem())
+    Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem())
 }
 
 /// Returns the DER-encoded SubjectPublicKeyInfo of a PEM-encoded private key.
@@ -228,7 +228,7 @@ fn user_params(name: &str, validity: Validity) -> CertificateParams {
 }
 
 fn issue_with_new_key(ca: &Issued, params: CertificateParams) -> Result<Issued, PkiError> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     Ok(Issued { cert_pem: sign_certificate(ca, params, &key)?, key_pem: key.serialize_pem() })
 }
 

@@ -8,12 +8,20 @@ use crate::{
     uri::{self, Part},
 };
 
+/// What a signer does with tabs in header values. Clients disagree.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tabs {
+    Preserved,
+    AsSpaces,
+}
+
 /// Returns the canonical request. `payload` is the value of `x-amz-content-sha256`.
 pub(crate) fn request(
     request: &Request<'_>,
     query: &Query,
     signed: SignedHeaders<'_>,
     payload: &str,
+    tabs: Tabs,
 ) -> Result<Vec<u8>, AuthError> {
     let path = uri::canonical(request.path, Part::Path)?;
     let path = if path.is_empty() { "/" } else { &path };
@@ -27,7 +35,7 @@ pub(crate) fn request(
         let mut separator = b':';
         for value in request.values(name) {
             text.push(separator);
-            put_value(&mut text, value);
+            put_value(&mut text, value, tabs);
             separator = b',';
         }
         if separator == b':' {
@@ -41,9 +49,10 @@ pub(crate) fn request(
     Ok(text)
 }
 
-/// Appends a header value with spaces trimmed and runs of spaces collapsed. Tabs are preserved, as in S3.
-fn put_value(text: &mut Vec<u8>, value: &[u8]) {
-    let tokens = value.split(|byte| *byte == b' ').filter(|token| !token.is_empty());
+/// Appends a header value with spaces trimmed and runs of spaces collapsed.
+fn put_value(text: &mut Vec<u8>, value: &[u8], tabs: Tabs) {
+    let is_space = |byte: &u8| *byte == b' ' || (*byte == b'\t' && tabs == Tabs::AsSpaces);
+    let tokens = value.split(is_space).filter(|token| !token.is_empty());
     for (index, token) in tokens.enumerate() {
         if index > 0 {
             text.push(b' ');

@@ -68,6 +68,8 @@ pub struct Claim {
     session_token: Option<String>,
     payload: Payload,
     canonical_request: Vec<u8>,
+    /// The canonical request of a signer that preserves tabs, if a signed header has one.
+    request_with_tabs: Option<Vec<u8>>,
 }
 
 impl Claim {
@@ -79,7 +81,11 @@ impl Claim {
         declared: &str,
         payload: Payload,
     ) -> Result<Self, AuthError> {
-        let canonical_request = canonical::request(request, query, params.signed_headers, declared)?;
+        let build = |tabs| canonical::request(request, query, params.signed_headers, declared, tabs);
+        let (canonical_request, request_with_tabs) = match build(canonical::Tabs::Preserved)? {
+            text if text.contains(&b'\t') => (build(canonical::Tabs::AsSpaces)?, Some(text)),
+            text => (text, None),
+        };
         let SignatureParams { auth_type, access_key, scope, signed_at, signature, session_token, .. } =
             params;
         Ok(Self {
@@ -91,6 +97,7 @@ impl Claim {
             session_token,
             payload,
             canonical_request,
+            request_with_tabs,
         })
     }
 
@@ -131,7 +138,10 @@ impl Claim {
     /// [`AuthError::Signature`] if the signature does not match.
     pub fn verify(&self, key: &SigningKey) -> Result<Body, AuthError> {
         let text = self.string_to_sign();
-        if !key.verify(&text, &self.signature) {
+        let matches = |request: &[u8]| {
+            key.verify(&string_to_sign(self.signed_at, &self.scope, request), &self.signature)
+        };
+        if !key.verify(&text, &self.signature) && !self.request_with_tabs.as_deref().is_some_and(matches) {
             let canonical_request = String::from_utf8_lossy(&self.canonical_request).into_owned();
             return Err(AuthError::Signature(Box::new(Mismatch { string_to_sign: text, canonical_request })));
         }

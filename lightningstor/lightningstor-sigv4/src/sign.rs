@@ -106,7 +106,13 @@ impl Signer<'_> {
         names: &str,
         payload: &str,
     ) -> Result<String, AuthError> {
-        let canonical = canonical::request(request, query, SignedHeaders::new(names), payload)?;
+        let canonical = canonical::request(
+            request,
+            query,
+            SignedHeaders::new(names),
+            payload,
+            canonical::Tabs::Preserved,
+        )?;
         let scope = self.scope();
         let text = string_to_sign(self.now, &scope, &canonical);
         Ok(SigningKey::derive(self.secret_key, &scope).sign(&text).to_string())

@@ -19,7 +19,7 @@ const KEY_HASH_CHARS: usize = 16;
 /// # Errors
 /// If `cluster` is not a valid identity segment.
 pub fn create_next_ca(cluster: &str, validity: Validity) -> Result<Issued, PkiError> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     self_sign(&next_ca_name(cluster, &key)?, validity, &key)
 }
 

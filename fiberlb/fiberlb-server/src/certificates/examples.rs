@@ -22,7 +22,7 @@ pub(crate) fn vault() -> Vault {
 
 /// Returns a self-signed certificate for `names` and its key, in PEM.
 pub(crate) fn self_signed(names: &[&str]) -> (String, String) {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = params(names).self_signed(&key).unwrap();
     (certificate.pem(), key.serialize_pem())
 }
@@ -59,7 +59,7 @@ pub(crate) fn ca(name: &str, issuer: Option<&Ca>) -> Ca {
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.use_authority_key_identifier_extension = true;
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     match issuer {
         Some(issuer) => CertifiedIssuer::signed_by(params, key, issuer).unwrap(),
         None => CertifiedIssuer::self_signed(params, key).unwrap(),
@@ -68,7 +68,7 @@ pub(crate) fn ca(name: &str, issuer: Option<&Ca>) -> Ca {
 
 /// Returns a certificate for `name` signed by `issuer`, and its key, in PEM.
 pub(crate) fn signed(issuer: &Ca, name: &str, serial: u64) -> (String, String) {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = params(&[name]);
     params.distinguished_name.push(DnType::CommonName, name);
     params.serial_number = Some(serial.into());

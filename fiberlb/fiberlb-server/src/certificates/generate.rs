@@ -14,7 +14,7 @@ pub(crate) const DIGEST_BYTES: usize = 32;
 impl Key {
     /// Generates an ECDSA P-256 key, which all clients and CAs support.
     pub(crate) fn generate() -> Result<Self, Error> {
-        KeyPair::generate().map(|key| Self::from_key_pair(&key))
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map(|key| Self::from_key_pair(&key))
     }
 
     fn from_key_pair(key: &KeyPair) -> Self {
@@ -42,7 +42,7 @@ impl Pair {
     }
 
     fn self_signed(hosts: &[String], extensions: Vec<CustomExtension>) -> Result<Self, Error> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut params = CertificateParams::new(hosts)?;
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, SELF_SIGNED_NAME);

@@ -159,7 +159,8 @@ mod tests {
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::OrganizationName, "Shop");
         params.distinguished_name.push(DnType::CommonName, name);
-        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        let certificate =
+            params.self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap();
         Identity::from_certificate(read_chain(&certificate.pem()).first().map(|certificate| &certificate[..]))
     }
 

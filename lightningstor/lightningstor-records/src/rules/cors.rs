@@ -70,8 +70,9 @@ pub fn response_headers(rules: &[CorsRule], request: &CorsRequest) -> Option<Hea
             Some("Origin, Access-Control-Request-Headers, Access-Control-Request-Method".to_owned()),
         ),
     ];
-    let fields =
-        fields.into_iter().filter_map(|(name, value)| Some((name, HeaderValue::from_str(&value?).ok()?)));
+    let fields = fields
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, HeaderValue::from_bytes(value?.as_bytes()).ok()?)));
     Some(fields.collect())
 }
 

@@ -49,7 +49,7 @@ impl S3 {
         let url = claim.verify(&key.v2_key()).map_err(failure::from_v2_error)?;
         request.uri = url.target.parse().map_err(|_invalid| S3Error::new(S3ErrorCode::InvalidURI))?;
         for (name, value) in url.headers {
-            let header = HeaderName::try_from(&name).ok().zip(HeaderValue::try_from(value).ok());
+            let header = HeaderName::try_from(&name).ok().zip(HeaderValue::from_bytes(value.as_bytes()).ok());
             let Some((name, value)) = header else {
                 let message = format!("the parameter {name:?} is not a valid header");
                 return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));

@@ -90,7 +90,9 @@ fn strip_aws_chunked(headers: &mut HeaderMap) {
         encodings.into_iter().filter(|name| !name.eq_ignore_ascii_case("aws-chunked")).collect();
     let retained = retained.join(",");
     headers.remove(CONTENT_ENCODING);
-    if let Some(retained) = HeaderValue::from_str(&retained).ok().filter(|retained| !retained.is_empty()) {
+    if let Some(retained) =
+        HeaderValue::from_bytes(retained.as_bytes()).ok().filter(|retained| !retained.is_empty())
+    {
         headers.insert(CONTENT_ENCODING, retained);
     }
 }
@@ -118,7 +120,8 @@ fn without_signature(uri: &Uri) -> Result<(Uri, QueryHeaders), S3Error> {
             continue;
         }
         if lower.starts_with("x-amz-") {
-            let header = HeaderName::try_from(&lower).ok().zip(HeaderValue::try_from(value).ok());
+            let header =
+                HeaderName::try_from(&lower).ok().zip(HeaderValue::from_bytes(value.as_bytes()).ok());
             headers
                 .push(header.ok_or_else(|| invalid_request(format!("{lower} is not a valid header value")))?);
         } else {

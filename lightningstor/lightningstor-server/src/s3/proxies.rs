@@ -65,7 +65,7 @@ mod tests {
             ("::1", "10.0.0.1, unknown", "", "0.0.0.0", false),
         ] {
             let mut headers = HeaderMap::new();
-            headers.insert("x-forwarded-for", hops.parse().unwrap());
+            headers.insert("x-forwarded-for", hops.as_bytes().try_into().unwrap());
             headers.insert("x-forwarded-proto", scheme.parse().unwrap());
             let origin = proxies.client(Origin { address: peer.parse().unwrap(), tls: None }, &headers);
             assert_eq!(

@@ -231,7 +231,8 @@ async fn unknown_subresource_does_not_affect_object_or_bucket() {
     owner.put("a", &[], "0123456789").await;
     for (method, rest) in [
         ("PUT", "/a?annotation&annotationName=b"),
-        ("PUT", "/a?encryption="),
+        ("GET", "/a?annotation&annotationName=b"),
+        ("GET", "?metadataConfiguration"),
         ("PUT", "/a?renameObject"),
         ("DELETE", "/a?annotation&annotationName=b"),
         ("PUT", "?abac"),
@@ -242,6 +243,18 @@ async fn unknown_subresource_does_not_affect_object_or_bucket() {
     }
     assert_eq!(owner.send("GET", "/a", &[], "").await.text, "0123456789");
     assert_eq!(owner.send("PUT", "/a?x-id=PutObject", &[], "").await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn headers_from_a_query_may_have_any_text() {
+    let owner = Owner::new().await;
+    owner.put("a", &[], "b").await;
+
+    let response =
+        owner.send("GET", "/a?response-content-disposition=attachment%3Bfilename%3D%C3%A4", &[], "").await;
+
+    assert_eq!(response.status, 200, "{}", response.text);
+    assert_eq!(response.headers["content-disposition"].as_bytes(), "attachment;filename=ä".as_bytes());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -269,7 +282,7 @@ async fn incomplete_query_does_not_affect_object() {
         ("DELETE", "?uploadId=b", &[]),
         ("HEAD", &upload_path, &[]),
         ("GET", "/a?uploads", &[]),
-        ("GET", "/a?annotation&annotationName=b", &[]),
+        ("PUT", "/a?encryption=", &[]),
     ] {
         let response = owner.send(method, rest, headers, "b").await;
         assert!(
@@ -294,7 +307,7 @@ async fn missing_subresource_does_not_affect_bucket() {
         ("DELETE", "?id=a", 400),
         ("DELETE", "?%69d=a", 400),
         ("DELETE", "?inventory=&id=a", 501),
-        ("DELETE", "?metadataConfiguration=a", 400),
+        ("DELETE", "?metadataConfiguration=a", 501),
         ("PUT", "?id=a", 400),
         ("GET", "?id=a", 400),
         ("GET", "?max-uploads=5", 400),

@@ -11,7 +11,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _}
 
 use crate::{
     aws::{Aws, signature},
-    helpers::{TestRequest, may_24, receive},
+    helpers::{TestRequest, check, may_24, receive},
 };
 
 const CASES: u64 = 3000;
@@ -300,4 +300,17 @@ fn aws_signed_requests_verify_unless_tampered() {
             scope.spawn(move || seeds.for_each(case));
         }
     });
+}
+
+/// AWS's signer reads tabs as spaces, and ours preserves them.
+#[test]
+fn header_with_tabs_is_accepted_from_both_kinds_of_signer() {
+    let request = || TestRequest::parse("GET /a\nhost: s3.example\nx-amz-meta-a: b\t\tc");
+    let mut of_aws = request();
+    Aws::new(None).sign_headers(&mut of_aws, "UNSIGNED-PAYLOAD");
+    let ours = request().signed("UNSIGNED-PAYLOAD");
+
+    assert_ne!(of_aws.header("authorization"), ours.header("authorization"));
+    assert!(check(&of_aws, may_24()).is_ok());
+    assert!(check(&ours, may_24()).is_ok());
 }

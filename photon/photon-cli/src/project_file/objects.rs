@@ -111,10 +111,10 @@ pub(super) fn headers(job: &Job<'_>) -> Result<HeaderMap> {
         None => headers.insert("if-none-match", "*".parse()?),
     };
     if job.step.action != Action::Delete {
-        headers.insert("content-type", job.value("content-type").text().parse()?);
+        headers.insert("content-type", job.value("content-type").text().as_bytes().try_into()?);
         headers.insert(DIGEST_HEADER, job.value("file").text().parse()?);
         let mark = job.plan.file.name.clone() + &mark_suffix(job.parent(), job.name());
-        headers.insert(FILE_HEADER, mark.parse()?);
+        headers.insert(FILE_HEADER, mark.as_bytes().try_into()?);
     }
     Ok(headers)
 }

@@ -192,7 +192,7 @@ fn flaredb_certificate_of_0_4(lifetime: Duration) -> String {
     let mut params = rcgen::CertificateParams::new([ADDRESS.to_string()]).unwrap();
     params.subject_alt_names.push(rcgen::SanType::URI("spiffe://photon/flaredb/1".try_into().unwrap()));
     params.not_after = (SystemTime::now() + lifetime).into();
-    params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem()
+    params.self_signed(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap().pem()
 }
 
 #[test]

@@ -25,7 +25,7 @@ fn error_message(certificate: &str, private_key: &str) -> String {
 
 /// A certificate for `www.example`, and its key.
 fn signed_by(issuer: &Ca) -> (String, String) {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = examples::params(&["www.example"]);
     params.use_authority_key_identifier_extension = true;
     (params.signed_by(&key, issuer).unwrap().pem(), key.serialize_pem())
@@ -77,7 +77,7 @@ fn errors_name_field_and_cause() {
     assert!(message.starts_with("private_key: a key with a passphrase") && message.contains("openssl pkey"));
 
     let mut params = examples::params(&["a.example"]);
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     params.not_after = rcgen::date_time_ymd(2021, 2, 3);
     let expired = params.self_signed(&key).unwrap().pem();
     assert!(error_message(&expired, &key.serialize_pem()).contains("expired on 2021-02-03"));
@@ -85,7 +85,7 @@ fn errors_name_field_and_cause() {
 
 #[test]
 fn renewed_certificate_may_have_the_same_key() {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let [original, renewed] =
         ["a.example", "b.example"].map(|name| examples::params(&[name]).self_signed(&key).unwrap().pem());
     let stored = read(&original, &key.serialize_pem()).unwrap();

@@ -36,7 +36,9 @@ impl<'a> LocalObject<'a> {
     pub(super) fn headers(&self) -> HeaderMap {
         let mut headers = HeaderMap::new();
         let mut set = |name: &str, value: &str| {
-            if let (Ok(name), Ok(value)) = (name.parse::<http::HeaderName>(), value.parse()) {
+            if let (Ok(name), Ok(value)) =
+                (name.parse::<http::HeaderName>(), HeaderValue::from_bytes(value.as_bytes()))
+            {
                 headers.insert(name, value);
             }
         };

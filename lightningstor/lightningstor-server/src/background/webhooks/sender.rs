@@ -48,7 +48,7 @@ pub(crate) fn tls_config(ca_pem: &str) -> Result<Arc<ClientConfig>, BoxError> {
 /// The `Authorization` header for a token. As in MinIO, one with a space names its own scheme.
 pub(crate) fn authorization(token: &str) -> Result<HeaderValue, InvalidHeaderValue> {
     let scheme = if token.contains(' ') { "" } else { "Bearer " };
-    HeaderValue::try_from(format!("{scheme}{token}"))
+    HeaderValue::try_from(format!("{scheme}{token}").into_bytes())
 }
 
 /// Connects to the first of fixed addresses that accepts, whatever the URL's host resolves to by now.

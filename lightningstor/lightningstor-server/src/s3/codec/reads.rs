@@ -138,7 +138,7 @@ fn parse_overrides(
     let mut overrides = HeaderMap::new();
     for (name, text) in parameters {
         if let Some(text) = text {
-            let value = HeaderValue::from_str(text);
+            let value = HeaderValue::from_bytes(text.as_bytes());
             let value =
                 value.map_err(|_invalid| invalid(format!("response-{name} is not a valid header value")))?;
             overrides.insert(name, value);

@@ -17,8 +17,6 @@ const ROUTING_PARAMETERS: [&str; 6] =
 /// parameter because it has no value.
 const SUBRESOURCE_PARAMETERS: [&str; 5] =
     ["id", "key-marker", "max-uploads", "upload-id-marker", "version-id-marker"];
-/// Readable bucket subresources that `s3s` does not recognize.
-const UNKNOWN_SUBRESOURCES: [&str; 2] = ["abac", "metadataConfiguration"];
 /// Readable object subresources that `s3s` does not recognize.
 const UNKNOWN_OBJECT_SUBRESOURCES: [&str; 2] = ["annotation", "part"];
 
@@ -62,14 +60,11 @@ pub(super) fn refuse_parameters<T>(request: &S3Request<T>) -> S3Result {
 
 /// Rejects a request that was routed to `ListObjects` but addresses a bucket subresource.
 pub(super) fn refuse_misrouted_list<T>(request: &S3Request<T>) -> S3Result {
-    for (name, value) in parameters(request) {
+    for (name, _) in parameters(request) {
         if SUBRESOURCE_PARAMETERS.contains(&name.as_str()) {
             return Err(unexpected_parameter(&name));
         }
-        unsupported_feature(&[
-            (name.as_str(), value.is_empty() && UNKNOWN_SUBRESOURCES.contains(&name.as_str())),
-            ("listening for events, as with mc watch,", name == "events"),
-        ])?;
+        unsupported_feature(&[("listening for events, as with mc watch,", name == "events")])?;
     }
     Ok(())
 }

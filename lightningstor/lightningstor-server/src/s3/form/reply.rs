@@ -69,7 +69,7 @@ impl Reply {
         if has_body {
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
         }
-        if let Ok(location) = HeaderValue::try_from(location) {
+        if let Ok(location) = HeaderValue::from_bytes(location.as_bytes()) {
             response.headers_mut().insert(LOCATION, location);
         }
         Ok(response)

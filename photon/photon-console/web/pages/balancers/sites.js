@@ -137,7 +137,7 @@ export const createSite = {
 
 /** @type {(balancer: Lb.LoadBalancer, listeners: Lb.Listener[], certificates: Lb.Certificate[]) => Action | undefined} */
 export function editSite(balancer, listeners, certificates) {
-  const { site } = balancer;
+  const site = balancer.site;
   if (!site) return undefined;
   const https = listeners.find(({ default_certificate_id }) => default_certificate_id);
   /** @type {Values} */
