@@ -37,6 +37,7 @@ use s3s::{
 pub(super) use self::{
     documents::Document,
     headers::is_stored_header,
+    reads::withhold_overrides,
     request_body::{RequestDocument, normalize_document},
 };
 use self::{

@@ -18,8 +18,9 @@ use photon_runtime::{
 };
 use prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 use s3s::{
-    S3Result,
+    S3Request, S3Result,
     access::{S3Access, S3AccessContext},
+    dto::GetObjectInput,
     path::S3Path,
 };
 use tokio::time::Instant;
@@ -31,6 +32,7 @@ use super::{
     access::Access,
     access_log::{Entry, Resolved},
     audit,
+    codec::withhold_overrides,
     health::HealthCheck,
     proxies::TrustedProxies,
 };
@@ -203,6 +205,11 @@ impl S3Access for MeteredAccess {
         {
             drop(operation.0.permit.set(permit));
         }
+        Ok(())
+    }
+
+    async fn get_object(&self, request: &mut S3Request<GetObjectInput>) -> S3Result {
+        withhold_overrides(request);
         Ok(())
     }
 }

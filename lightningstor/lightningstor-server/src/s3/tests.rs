@@ -233,14 +233,14 @@ async fn unknown_subresource_does_not_affect_object_or_bucket() {
         ("PUT", "/a?annotation&annotationName=b"),
         ("GET", "/a?annotation&annotationName=b"),
         ("GET", "?metadataConfiguration"),
-        ("PUT", "/a?renameObject"),
         ("DELETE", "/a?annotation&annotationName=b"),
-        ("PUT", "?abac"),
         ("DELETE", "?metadataConfiguration"),
     ] {
         let response = owner.send(method, rest, &[], "").await;
         assert_eq!(response.status, 501, "{method} {rest}: {}", response.text);
     }
+    let response = owner.send("PUT", "/a?renameObject", &[("x-amz-rename-source", "photos/b")], "").await;
+    assert_eq!(response.status, 501, "{}", response.text);
     assert_eq!(owner.send("GET", "/a", &[], "").await.text, "0123456789");
     assert_eq!(owner.send("PUT", "/a?x-id=PutObject", &[], "").await.status, 200);
 }
@@ -283,6 +283,7 @@ async fn incomplete_query_does_not_affect_object() {
         ("HEAD", &upload_path, &[]),
         ("GET", "/a?uploads", &[]),
         ("PUT", "/a?encryption=", &[]),
+        ("PUT", "/a?renameObject", &[]),
     ] {
         let response = owner.send(method, rest, headers, "b").await;
         assert!(
@@ -313,6 +314,7 @@ async fn missing_subresource_does_not_affect_bucket() {
         ("GET", "?max-uploads=5", 400),
         ("GET", "?key-marker=a&version-id-marker=b", 400),
         ("GET", "?abac", 501),
+        ("PUT", "?abac", 400),
         ("GET", "?prefix=a&17", 200),
         ("HEAD", "", 200),
         ("DELETE", "?x-id=DeleteBucket", 204),

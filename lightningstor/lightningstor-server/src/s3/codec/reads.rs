@@ -128,6 +128,35 @@ macro_rules! header_overrides {
     }};
 }
 
+/// The `response-*` parameters that [`withhold_overrides`] has taken from a request.
+#[derive(Debug, Clone)]
+struct WithheldOverrides([Option<String>; 5]);
+
+fn text_overrides(input: &mut GetObjectInput) -> [&mut Option<String>; 5] {
+    [
+        &mut input.response_cache_control,
+        &mut input.response_content_disposition,
+        &mut input.response_content_encoding,
+        &mut input.response_content_language,
+        &mut input.response_content_type,
+    ]
+}
+
+/// Hides overrides that are not ASCII, such as a download's file name, because `s3s` would refuse them.
+pub(in crate::s3) fn withhold_overrides(request: &mut S3Request<GetObjectInput>) {
+    let texts = text_overrides(&mut request.input);
+    if texts.iter().any(|text| text.as_ref().is_some_and(|text| !text.is_ascii())) {
+        request.extensions.insert(WithheldOverrides(texts.map(Option::take)));
+    }
+}
+
+fn restore_overrides(request: &mut S3Request<GetObjectInput>) {
+    let Some(WithheldOverrides(texts)) = request.extensions.remove() else { return };
+    for (field, text) in text_overrides(&mut request.input).into_iter().zip(texts) {
+        *field = text;
+    }
+}
+
 /// Only a signed request may override headers, because they determine how a browser interprets the object.
 fn parse_overrides(
     context: &RequestInfo<'_>,
@@ -239,8 +268,9 @@ macro_rules! conditions {
 
 pub(super) async fn get_object(
     codec: &Codec,
-    request: S3Request<GetObjectInput>,
+    mut request: S3Request<GetObjectInput>,
 ) -> OperationResult<GetObjectOutput> {
+    restore_overrides(&mut request);
     refuse_subresource(&request, &READ_PARAMETERS)?;
     let input = &request.input;
     let overrides = header_overrides!(request)?;

@@ -22,6 +22,9 @@ for file in released.glob("*.json"):
         if then.get("hardware"):
             # Instances from before this field have its default.
             then["hardware"].setdefault("os", "OTHER")
+        if then.get("site"):
+            # An older site leaves its settings to its listeners.
+            then["site"] = {"settings": None, "policies": [], "redirect_prefix": "", "previous_addresses": []} | then["site"]
         # These fields are also printed under their current names.
         if "machine" in (then.get("binding") or {}):
             then["binding"].setdefault("node", then["binding"]["machine"])
