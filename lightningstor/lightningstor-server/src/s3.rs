@@ -137,8 +137,7 @@ impl S3 {
             }
             Err(error) => (HeaderMap::new(), Err(error)),
         };
-        // Serializing an error's code and message cannot fail.
-        let mut response = result.unwrap_or_else(|error| error.to_http_response().unwrap_or_default());
+        let mut response = result.unwrap_or_else(error_response);
         failure::add_request_id(&mut response, &request_id);
         // Caches must not reuse a response without CORS headers for a request that needs them.
         response.headers_mut().insert(VARY, HeaderValue::from_static("Origin"));
@@ -246,6 +245,14 @@ impl S3 {
         let result = result.map_err(|error| S3Error::with_source(S3ErrorCode::InternalError, error.into()));
         result.map(fix_response)
     }
+}
+
+fn error_response(error: S3Error) -> Response<s3s::Body> {
+    let status = error.status_code().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let mut response = codec::printable(error).to_http_response().unwrap_or_default();
+    // An error that cannot be serialized must not become a success.
+    *response.status_mut() = status;
+    response
 }
 
 /// Corrects the codec's response: a ranged `HEAD` gets 206, a 304 has no body, and some XML documents are

@@ -35,7 +35,7 @@ use s3s::{
 };
 
 pub(super) use self::{
-    documents::Document,
+    documents::{Document, printable},
     headers::is_stored_header,
     reads::withhold_overrides,
     request_body::{RequestDocument, normalize_document},
@@ -125,7 +125,7 @@ macro_rules! operations {
             'owner_identity: 'async_trait,
             Self: 'async_trait,
         {
-            Box::pin($module::$method(self, request))
+            Box::pin(futures::TryFutureExt::map_err($module::$method(self, request), printable))
         })+)+
     };
 }

@@ -258,6 +258,41 @@ async fn headers_from_a_query_may_have_any_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn key_with_a_control_character_is_uploaded_and_listed() {
+    let owner = Owner::new().await;
+    let created = owner.send("POST", "/a%01?uploads", &[], "").await.text;
+    let id = created.split("<UploadId>").nth(1).and_then(|rest| rest.split('<').next()).unwrap();
+    let upload = format!("/a%01?uploadId={id}");
+    let part = owner.send("PUT", &format!("{upload}&partNumber=1"), &[], "b").await;
+    let parts = format!(
+        "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part></CompleteMultipartUpload>",
+        part.header("etag")
+    );
+
+    for (method, rest, data) in [
+        ("GET", "?uploads", ""),
+        ("GET", &upload, ""),
+        ("POST", &upload, &parts),
+        ("GET", "", ""),
+        ("GET", "?list-type=2", ""),
+        ("GET", "?versions&prefix=a%01", ""),
+    ] {
+        let response = owner.send(method, rest, &[], data).await;
+        assert!(response.text.contains("<Key>a\u{1}</Key>"), "{method} {rest}: {}", response.text);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn error_that_quotes_a_control_character_keeps_its_status() {
+    let owner = Owner::new().await;
+
+    assert_eq!(owner.send("PUT", "/a?%01", &[], "b").await.status, 501);
+    let error = S3Error::with_message(S3ErrorCode::AccessDenied, "a\u{1}");
+    let response = TestResponse::read(error_response(error)).await;
+    assert!(response.status == 403 && response.text.contains("AccessDenied"), "{}", response.text);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn incomplete_query_does_not_affect_object() {
     let owner = Owner::new().await;
     owner.put("a", &[], "0123456789").await;

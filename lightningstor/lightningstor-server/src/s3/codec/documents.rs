@@ -4,7 +4,7 @@
 use http::Response;
 use s3s::{
     S3Error, S3Response,
-    xml::{SerResult, SerializeContent, Serializer},
+    xml::{SerResult, Serialize, SerializeContent, Serializer},
 };
 
 use super::OperationResult;
@@ -54,4 +54,36 @@ pub(super) fn xml_response<T: SerializeContent>(
         output.serialize_content(writer)?;
         write_extra(writer)
     })
+}
+
+/// Serializes a response that has keys, whose control characters `s3s` would refuse. `remove_keys` leaves it the
+/// fields that become headers.
+pub(super) fn with_keys<T: Serialize>(
+    mut response: S3Response<T>,
+    remove_keys: impl FnOnce(&mut T),
+) -> OperationResult<T> {
+    let mut text = Vec::new();
+    let mut writer = Serializer::new(&mut text);
+    writer.decl().and_then(|()| response.output.serialize(&mut writer)).map_err(S3Error::internal_error)?;
+    remove_keys(&mut response.output);
+    response.extensions.insert(Document(text));
+    Ok(response)
+}
+
+/// Like [`with_keys`], for an output of which no field becomes a header.
+pub(super) fn listing<T: Serialize + Default>(output: T) -> OperationResult<T> {
+    with_keys(S3Response::new(output), |output| *output = T::default())
+}
+
+/// Escapes the control characters that a message may quote, because `s3s` cannot serialize them.
+pub(in crate::s3) fn printable(mut error: S3Error) -> S3Error {
+    let is_refused = |character: char| character < ' ' && !matches!(character, '\t' | '\n' | '\r');
+    if let Some(message) = error.message().filter(|message| message.contains(is_refused)) {
+        let escape = |character: char| match is_refused(character) {
+            true => character.escape_unicode().to_string(),
+            false => character.to_string(),
+        };
+        error.set_message(message.chars().map(escape).collect::<String>());
+    }
+    error
 }

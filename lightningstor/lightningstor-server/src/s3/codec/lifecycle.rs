@@ -15,7 +15,7 @@ use s3s::{
 use uuid::Uuid;
 
 use super::{
-    Codec, OperationResult, authorized_bucket, invalid, not_configured, tags, times::timestamp,
+    Codec, OperationResult, authorized_bucket, documents, invalid, not_configured, tags, times::timestamp,
     unsupported_feature,
 };
 use crate::{
@@ -249,10 +249,11 @@ pub(super) async fn get_bucket_lifecycle_configuration(
     if record.lifecycle.is_empty() {
         return not_configured(S3ErrorCode::NoSuchLifecycleConfiguration);
     }
-    Ok(S3Response::new(GetBucketLifecycleConfigurationOutput {
+    let output = GetBucketLifecycleConfigurationOutput {
         rules: Some(rules_to_dto(&record.lifecycle)),
         transition_default_minimum_object_size: minimum_transition_size(record.varies_by_class),
-    }))
+    };
+    documents::with_keys(S3Response::new(output), |output| output.rules = None)
 }
 
 pub(super) async fn put_bucket_lifecycle_configuration(

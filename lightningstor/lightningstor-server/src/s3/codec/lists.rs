@@ -4,7 +4,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use lightningstor_sigv4::encode_path;
 use s3s::{
-    S3Error, S3ErrorCode, S3Request, S3Response, S3Result,
+    S3Error, S3ErrorCode, S3Request, S3Result,
     dto::{
         CommonPrefix, ETag, EncodingType, ListObjectsInput, ListObjectsOutput, ListObjectsV2Input,
         ListObjectsV2Output, Object, ObjectStorageClass, Owner,
@@ -13,7 +13,7 @@ use s3s::{
 
 use super::{
     Codec, OperationResult, PAGE_MAX, acls, authorized_bucket, checksums::checksum_algorithm_and_type,
-    page_size, reads::saturating_i64, refuse_misrouted_list, times::timestamp,
+    documents, page_size, reads::saturating_i64, refuse_misrouted_list, times::timestamp,
 };
 use crate::{
     catalog::Bucket,
@@ -94,7 +94,7 @@ pub(super) async fn list_objects(
     let owner = acls::owner(&bucket.record.project);
     let contents = page.objects.into_iter().map(|object| object_to_dto(object, encoding, Some(&owner)));
     let contents: Vec<_> = contents.collect();
-    Ok(S3Response::new(ListObjectsOutput {
+    documents::listing(ListObjectsOutput {
         name: Some(input.bucket),
         prefix: Some(encoding.encode(listing.prefix)),
         marker: Some(encoding.encode(input.marker.unwrap_or_default())),
@@ -107,7 +107,7 @@ pub(super) async fn list_objects(
         next_marker: next_marker.map(|marker| encoding.encode(marker)),
         encoding_type: input.encoding_type,
         ..ListObjectsOutput::default()
-    }))
+    })
 }
 
 pub(super) async fn list_objects_v2(
@@ -133,7 +133,7 @@ pub(super) async fn list_objects_v2(
     let owner = (input.fetch_owner == Some(true)).then(|| acls::owner(&bucket.record.project));
     let contents = page.objects.into_iter().map(|object| object_to_dto(object, encoding, owner.as_ref()));
     let contents: Vec<_> = contents.collect();
-    Ok(S3Response::new(ListObjectsV2Output {
+    documents::listing(ListObjectsV2Output {
         name: Some(input.bucket),
         prefix: Some(encoding.encode(listing.prefix)),
         max_keys: Some(input.max_keys.unwrap_or(PAGE_MAX)),
@@ -147,7 +147,7 @@ pub(super) async fn list_objects_v2(
         encoding_type: input.encoding_type,
         start_after: input.start_after.map(|key| encoding.encode(key)),
         ..ListObjectsV2Output::default()
-    }))
+    })
 }
 
 /// Decodes a continuation token into the position at which the page starts.

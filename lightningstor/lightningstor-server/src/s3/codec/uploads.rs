@@ -16,7 +16,7 @@ use s3s::{
 use super::{
     Codec, OperationResult, PAGE_MAX, acls, authorized_bucket,
     checksums::{Checksums, parse_algorithm},
-    condition, encryption, headers,
+    condition, documents, encryption, headers,
     incoming::{Incoming, declared_object_checksum, declared_part_checksum},
     invalid,
     lists::{Encoding, common_prefixes, non_empty},
@@ -92,7 +92,7 @@ pub(super) async fn create_multipart_upload(
         checksum_type: kind.map(|_| checksum_type_to_dto(is_composite)),
         ..CreateMultipartUploadOutput::default()
     };
-    Ok(S3Response::with_headers(output, response_headers))
+    documents::with_keys(S3Response::with_headers(output, response_headers), |output| output.key = None)
 }
 
 /// The lifecycle rule that will abort an upload, and when.
@@ -203,7 +203,7 @@ pub(super) async fn complete_multipart_upload(
         Checksums::from_head(&head).set_on_complete_upload(&mut output);
         response_headers = encryption::response_headers(head.details.encryption.as_ref(), &response_headers);
     }
-    Ok(S3Response::with_headers(output, response_headers))
+    documents::with_keys(S3Response::with_headers(output, response_headers), |output| output.key = None)
 }
 
 pub(super) async fn list_parts(
@@ -232,7 +232,7 @@ pub(super) async fn list_parts(
     let MultipartUpload { checksum_algorithm, checksum_type, initiator, owner, storage_class, .. } =
         upload_to_dto(&upload, Encoding::default(), &owner);
     let (abort_rule_id, abort_date) = abort_rule(&bucket, &upload.record).unzip();
-    Ok(S3Response::new(ListPartsOutput {
+    let output = ListPartsOutput {
         abort_rule_id,
         abort_date,
         checksum_algorithm,
@@ -249,7 +249,8 @@ pub(super) async fn list_parts(
         is_truncated: Some(is_truncated),
         next_part_number_marker: last.filter(|_| is_truncated),
         ..ListPartsOutput::default()
-    }))
+    };
+    documents::with_keys(S3Response::new(output), |output| output.key = None)
 }
 
 /// Describes an in-progress upload for a listing.
@@ -286,7 +287,7 @@ pub(super) async fn list_multipart_uploads(
     let page = codec.objects.list_uploads(&bucket, &query).await?;
     let (next_key, next_id) = page.last.unzip();
     let uploads = page.uploads.iter().map(|upload| upload_to_dto(upload, encoding, &owner));
-    Ok(S3Response::new(ListMultipartUploadsOutput {
+    documents::listing(ListMultipartUploadsOutput {
         uploads: Some(uploads.collect()),
         common_prefixes: common_prefixes(page.prefixes, encoding),
         is_truncated: Some(next_key.is_some()),
@@ -300,5 +301,5 @@ pub(super) async fn list_multipart_uploads(
         upload_id_marker: input.upload_id_marker,
         encoding_type: input.encoding_type,
         ..ListMultipartUploadsOutput::default()
-    }))
+    })
 }

@@ -240,7 +240,10 @@ pub(super) async fn list_object_versions(
         encoding_type: input.encoding_type,
         ..ListObjectVersionsOutput::default()
     };
-    documents::xml_response("ListVersionsResult", output, |writer| {
+    let mut response = documents::xml_response("ListVersionsResult", output, |writer| {
         versions.into_iter().try_for_each(|version| write_entry(writer, version, encoding, &owner))
-    })
+    })?;
+    // `s3s` would refuse control characters in the prefixes and markers.
+    response.output = ListObjectVersionsOutput::default();
+    Ok(response)
 }

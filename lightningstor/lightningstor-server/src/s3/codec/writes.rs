@@ -13,8 +13,8 @@ use s3s::{
 use time::OffsetDateTime;
 
 use super::{
-    Codec, OperationResult, authorized_bucket, checksums::Checksums, condition, encryption, headers,
-    incoming::Incoming, locks, outcome, reads, refuse_subresource, unsupported_feature, versions,
+    Codec, OperationResult, authorized_bucket, checksums::Checksums, condition, documents, encryption,
+    headers, incoming::Incoming, locks, outcome, reads, refuse_subresource, unsupported_feature, versions,
 };
 use crate::{
     catalog::Bucket,
@@ -120,7 +120,7 @@ pub(super) async fn delete_objects(
     }
     let deleted = Some(deleted);
     let errors = (!errors.is_empty()).then_some(errors);
-    Ok(S3Response::new(DeleteObjectsOutput { deleted, errors, ..DeleteObjectsOutput::default() }))
+    documents::listing(DeleteObjectsOutput { deleted, errors, ..DeleteObjectsOutput::default() })
 }
 
 /// Removes duplicates, so that an object that is listed twice gets only one delete marker.
