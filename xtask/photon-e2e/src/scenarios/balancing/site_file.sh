@@ -25,13 +25,13 @@ declare_site 'member = ["192.168.1.20:8080"]' 'timeout-member-data = "5m"' 'addr
 apply web.toml
 listeners web.example '.timeout_member_data_ms == 300000 and .trusted_proxies == []'
 
-declare_site 'member = ["192.168.1.20:8080"]' 'policy.hidden = { if = "path starts with /hidden", reject = true }'
+declare_site 'member = ["192.168.1.20:8080"]' 'policy.moved = { if = "path starts with /moved", to-url = "https://app.example/" }'
 apply web.toml
-for port in 443 8443; do prints status=403 visit https://web.example:$port/hidden; done
-declare_site 'member = ["192.168.1.20:8080"]' 'policy.open = { if = "path starts with /hidden/open", to-pool = "web.example" }' \
-    'policy.hidden = { if = "path starts with /hidden", reject = true }'
+for port in 443 8443; do prints status=302 visit https://web.example:$port/moved; done
+declare_site 'member = ["192.168.1.20:8080"]' 'policy.open = { if = "path starts with /moved/open", to-url = "https://app.example/", code = 307 }' \
+    'policy.moved = { if = "path starts with /moved", to-url = "https://app.example/" }'
 apply web.toml
-prints status=200 visit https://web.example:8443/hidden/open
+prints status=307 visit https://web.example:8443/moved/open
 
 declare_site 'member = ["bucket:www"]'
 apply web.toml --prune

@@ -12,7 +12,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Flaredb    12 balancing::forward_auth_cannot_be_bypassed "root ip curl jq openssl python3 nft iptables qemu-system-x86_64 qemu-img",
     Gate Flaredb    15 owners::site_changes_keep_pages_protected "root ip curl jq openssl python3 nft qemu-system-x86_64 qemu-img",
     Gate Flaredb    20 balancing::bucket_is_served_as_a_site "root ip chromium curl jq openssl python3 nft qemu-system-x86_64 qemu-img",
-    Full Flaredb   150 balancing::site_options_change_under_load "root ip curl dig jq nginx openssl pebble",
+    Full Flaredb   120 balancing::site_options_change_under_load "root ip curl dig jq nginx openssl pebble",
     Full Flaredb    25 balancing::project_file_changes_a_site_in_place "root ip curl jq openssl python3 nft qemu-system-x86_64 qemu-img",
     Full Flaredb    60 owners::site_certificate_follows_its_names_and_the_ca "root ip curl dig jq nginx openssl pebble",
     Full Flaredb    90 owners::opentofu_creates_plans_and_destroys_a_load_balancer "root ip curl jq nginx micromamba",
