@@ -1,5 +1,6 @@
 #!/bin/bash
-# Every option of a site changes, and sites, records and zones come and go beside it, while a client uses two sites by name.
+# A client uses two sites by name, while every option of one changes.
+# Sites, records and zones come and go beside them.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../balancing/pebble.sh"
 
