@@ -147,6 +147,10 @@ impl Checks {
 #[tonic::async_trait]
 impl Checker for Checks {
     async fn predict(&self, nodes: &NodeLoss) -> Result<Vec<Impact>, Status> {
+        if self.blocks.disks().cluster().has_no_disks() {
+            // The readable objects are all in the metadata store, so no disk limits the service.
+            return Ok(Vec::from_iter(self.service_impact(nodes, &[Power::On])));
+        }
         let mut assessment = self.assess(nodes, SNAPSHOT_AGE_MAX).await?;
         // An upload since the snapshot would change the answer.
         if assessment.loss.affects_new_data && assessment.loss.unreadable_bytes == 0 {

@@ -27,7 +27,7 @@ use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, SealingKeys, Service, StartError, Started, Tls,
     TlsVersion,
     config::{check_address, check_writable_dir},
-    feature_level::{APPLICATIONS, DISASTER_RECOVERY, OBJECT_PLACEMENT, PROJECT_ISOLATION},
+    feature_level::{APPLICATIONS, DISASTER_RECOVERY, OBJECT_PLACEMENT, PROJECT_ISOLATION, RELEASE_0_5},
 };
 use ring::digest::{SHA256, digest};
 use tokio::sync::{Notify, watch};
@@ -325,7 +325,8 @@ fn start_disk_maintenance(
 /// Starts the task that plans the placement, and returns its API.
 fn start_planner(blocks: &Blocks, leadership: watch::Receiver<bool>, context: &Context) -> PlacementApi {
     let gate = context.feature_gate(OBJECT_PLACEMENT);
-    let planner = Planner::new(blocks.clone(), gate.clone(), &context.health);
+    let planner =
+        Planner::new(blocks.clone(), gate.clone(), context.feature_gate(RELEASE_0_5), &context.health);
     context.tasks.spawn_critical("planner", planner.run(leadership, context.tasks.shutdown()));
     PlacementApi::new(blocks.clone(), gate)
 }

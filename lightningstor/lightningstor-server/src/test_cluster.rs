@@ -124,7 +124,8 @@ impl TestCluster {
         tasks.spawn(committer.run(stop.clone()));
         tasks.spawn(cluster.run(stop.clone()));
         tasks.spawn(controller.run(stop.clone()));
-        let planner = Planner::new(blocks.clone(), FeatureGate::open(), &Health::default());
+        let planner =
+            Planner::new(blocks.clone(), FeatureGate::open(), FeatureGate::open(), &Health::default());
         tasks.spawn(planner.run(is_leader, stop.clone()));
         tasks.spawn(Repair::new(blocks.clone(), u64::MAX).run(stop.clone()));
         for disk in &local_disks {

@@ -36,6 +36,7 @@ use crate::{
     },
     storage::{
         blocks::Blocks,
+        cluster::NO_DISKS,
         placement::{Census, ErasureCode, Health, Obstacle, Scheme},
         survey::{CensusCache, Survey, UNCOUNTED},
     },
@@ -65,12 +66,26 @@ impl PlacementApi {
 
     async fn survey(&self) -> Result<Survey, Status> {
         let survey = Survey::take(&self.blocks).await;
-        if survey.view.ids.is_empty() {
-            return Err(Status::unavailable(
-                "the cluster has no disks, or this process does not know them yet",
-            ));
+        if !survey.view.ids.is_empty() {
+            return Ok(survey);
         }
-        Ok(survey)
+        Err(match self.blocks.disks().cluster().has_no_disks() {
+            true => Status::failed_precondition(NO_DISKS),
+            false => Status::unavailable("this process does not know the cluster's disks yet"),
+        })
+    }
+
+    fn status_without_disks(&self, losses: &LossesRecord) -> StorageStatus {
+        let scheme = self.blocks.scheme(&self.blocks.disks().cluster().view());
+        StorageStatus {
+            scheme: scheme.code.name().to_owned(),
+            active_scheme: ErasureCode::Copies.name().to_owned(),
+            failure_domain: "disk".to_owned(),
+            data_bytes: losses.bytes,
+            unreadable_bytes: losses.bytes,
+            warnings: losses_warning(losses).into_iter().chain([NO_DISKS.to_owned()]).collect(),
+            ..StorageStatus::default()
+        }
     }
 
     /// Lists the blocks of the placement groups whose totals do not tell how well they are protected.
@@ -142,10 +157,14 @@ impl PlacementApi {
     }
 }
 
+fn losses_warning(losses: &LossesRecord) -> Option<String> {
+    losses.problem().map(|problem| format!("{problem}; {LOSSES_FIX}"))
+}
+
 /// Returns the warnings of the storage status, each with its fix.
 fn warnings(survey: &Survey, health: &Health, losses: &LossesRecord) -> Vec<String> {
     let findings = findings(survey, health);
-    let mut warnings = Vec::from_iter(losses.problem().map(|problem| format!("{problem}; {LOSSES_FIX}")));
+    let mut warnings = Vec::from_iter(losses_warning(losses));
     warnings.extend(findings.iter().map(|finding| format!("{}; {}", finding.problem, finding.fix)));
     if health.is_estimate {
         warnings.push("the disks differ in many blocks, so these figures are estimates; for exact ones: photon storage doctor".to_owned());
@@ -185,10 +204,13 @@ impl Placement for PlacementApi {
         request: Request<GetStorageStatusRequest>,
     ) -> Result<Response<StorageStatus>, Status> {
         authorize_operator(&request, Action::Read)?;
+        let losses: LossesRecord = self.blocks.disks().cluster().cached(keys::LOSSES).unwrap_or_default();
+        if self.blocks.disks().cluster().has_no_disks() {
+            return Ok(Response::new(self.status_without_disks(&losses)));
+        }
         let survey = self.survey().await?;
         let taken_at = Instant::now();
         let Survey { view, model, .. } = &survey;
-        let losses: LossesRecord = self.blocks.disks().cluster().cached(keys::LOSSES).unwrap_or_default();
         let seen = model.health(&self.census(&survey).await);
         let health =
             unreadable::include_missing_disks(self.blocks.disks().cluster().store(), seen, &losses).await;

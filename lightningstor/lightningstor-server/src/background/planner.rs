@@ -35,6 +35,8 @@ const PAUSE_FACTOR: u32 = 10;
 pub(crate) struct Planner {
     blocks: Blocks,
     gate: FeatureGate,
+    /// Opens when all nodes follow the promise.
+    promise_gate: FeatureGate,
     health: Health,
     confirmation: Confirmation,
     census: CensusCache,
@@ -42,10 +44,11 @@ pub(crate) struct Planner {
 }
 
 impl Planner {
-    pub(crate) fn new(blocks: Blocks, gate: FeatureGate, health: &Health) -> Self {
+    pub(crate) fn new(blocks: Blocks, gate: FeatureGate, promise_gate: FeatureGate, health: &Health) -> Self {
         Self {
             blocks,
             gate,
+            promise_gate,
             health: health.clone(),
             confirmation: Confirmation::default(),
             census: CensusCache::default(),
@@ -66,7 +69,8 @@ impl Planner {
                 if reported.borrow_and_update().has_changed() {
                     settled_state = None;
                 }
-                let state = is_leader.then(|| (disks_version(self.blocks.disks()), self.gate.is_open()));
+                let gates = [self.gate.is_open(), self.promise_gate.is_open()];
+                let state = is_leader.then(|| (disks_version(self.blocks.disks()), gates));
                 if is_leader && state != settled_state {
                     views.mark_unchanged();
                     let result = Box::pin(self.round()).await.inspect_err(|error| {
@@ -87,6 +91,9 @@ impl Planner {
     /// Returns true if no further round is needed until something changes.
     async fn round(&mut self) -> Result<bool, StoreError> {
         let disks = self.blocks.disks();
+        if self.promise_gate.is_open() {
+            disks.cluster().upgrade_offline_disks().await?;
+        }
         let survey = Arc::new(Survey::take(&self.blocks).await);
         let view = &survey.view;
         if let Some(record) = next_scheme(&survey).filter(|_| view.scheme.is_some() || self.gate.is_open()) {

@@ -3,6 +3,7 @@
 mod join;
 mod placement_controller;
 mod prober;
+mod upgrade;
 mod view;
 
 use std::{sync::Arc, time::Duration};
@@ -17,7 +18,7 @@ use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
-    join::{DiskRegistrar, NodeLocation, failed_disk_advice},
+    join::{DiskRegistrar, NO_DISKS, NodeLocation, failed_disk_advice},
     placement_controller::PlacementController,
     view::{KnownDisk, View},
 };
@@ -79,6 +80,12 @@ impl Cluster {
 
     pub(crate) fn store(&self) -> &ServiceStore {
         &self.0.store
+    }
+
+    /// Whether the cluster is known to have no disks. The view is also empty until the records are loaded.
+    pub(crate) fn has_no_disks(&self) -> bool {
+        let records = self.0.records.snapshot();
+        records.version() != Version::ABSENT && records.under(keys::DISKS).next().is_none()
     }
 
     /// Returns a record of the cluster that the view does not have, from the cache.

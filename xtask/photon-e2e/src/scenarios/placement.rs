@@ -43,6 +43,10 @@ pub(super) async fn node_without_disks_serves_objects_and_a_small_one_gets_advic
     script(run, "placement/no_disks.sh").await
 }
 
+pub(super) async fn loss_of_all_drives_is_reported_and_undone_by_their_return(run: Run) -> Result<()> {
+    script(run, "placement/unplugged.sh").await
+}
+
 async fn run_case(run: Run, case: &str) -> Result<()> {
     symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
     let variables = vec![("CASE", case.to_owned()), ("SEED", run.seed.to_string())];

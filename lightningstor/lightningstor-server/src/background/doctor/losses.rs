@@ -54,12 +54,14 @@ impl Doctor {
         loop {
             next_tick(POLL_INTERVAL).await;
             let view = self.disks.cluster().view();
-            if view.disks.is_empty() {
+            let has_no_disks = self.disks.cluster().has_no_disks();
+            if view.disks.is_empty() && !has_no_disks {
                 continue;
             }
             let is_responsive = |disk: &_| !self.disks.is_unresponsive(*disk);
             let disks: Vec<_> = view.readable_disks().filter(is_responsive).collect();
-            let is_leader = *leadership.borrow();
+            // A cluster without disks has no leader, so every process checks.
+            let is_leader = *leadership.borrow() || has_no_disks;
             let stored: LossesRecord = self.disks.cluster().cached(keys::LOSSES).unwrap_or_default();
             if is_leader {
                 self.forget_returned_disks(&stored, &disks).await;

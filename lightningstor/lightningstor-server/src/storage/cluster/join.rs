@@ -36,8 +36,8 @@ use crate::{
 
 /// How long a process waits for its new disks to appear in its view.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(10);
-const NO_DISKS: &str =
-    "no node has an object disk, so only small objects can be stored; see disks.folders and disks.accept";
+pub(crate) const NO_DISKS: &str = "no node has an object disk, so only small objects can be stored, and lifecycle \
+    rules, replication and events wait; see disks.folders, disks.accept and `photon storage disk list --removed`";
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The address and zone of this process.
@@ -208,17 +208,13 @@ impl DiskRegistrar {
                     self.folder_record(folder)
                 } else if record.address == *self.location.address {
                     missing.push(id);
-                    let unknown = || FolderRecord {
-                        address: record.address,
-                        device: id.to_string(),
-                        ..FolderRecord::default()
-                    };
-                    stored.cloned().unwrap_or_else(unknown)
+                    stored.cloned().unwrap_or_else(|| FolderRecord::unknown(id, &record))
                 } else {
                     continue;
                 };
             if stored != Some(&current) {
-                self.put_folder(id, &current, stored.is_none()).await?;
+                self.cluster().upgrade_disk(id, &current).await?;
+                self.cluster().set(&keys::folder(id), &current).await?;
                 folders.insert(id, current);
             }
         }
@@ -244,18 +240,6 @@ impl DiskRegistrar {
             self.add(&new).await?;
         }
         Ok(Joined { missing, cluster_has_disks: !registered.is_empty() || !new.is_empty() })
-    }
-
-    /// A disk that an earlier release has used ends the promise, which that release has not kept up to date.
-    async fn put_folder(
-        &self,
-        disk: DiskId,
-        record: &FolderRecord,
-        is_upgrade: bool,
-    ) -> Result<(), StoreError> {
-        let mut writes = vec![Write::Put { key: keys::folder(disk), value: metadata_store::encode(record)? }];
-        writes.extend(is_upgrade.then(|| Write::Delete { key: keys::PROMISE.to_owned() }));
-        self.cluster().commit(Vec::new(), writes).await.map(drop)
     }
 
     /// Registers new disks together, so that the promise is decided for all of them.

@@ -105,7 +105,11 @@ impl View {
 
     /// Whether every disk was last registered by a release that knows promises and devices.
     pub(crate) fn is_upgraded(&self) -> bool {
-        self.disks.keys().all(|disk| self.folders.get(disk).is_some_and(|folder| !folder.is_removed))
+        self.disks.keys().all(|disk| self.is_disk_upgraded(*disk))
+    }
+
+    pub(super) fn is_disk_upgraded(&self, disk: DiskId) -> bool {
+        self.folders.get(&disk).is_some_and(|folder| !folder.is_removed)
     }
 
     /// Whether an operator has removed a disk.
@@ -240,7 +244,7 @@ impl PromiseRecord {
         }
     }
 
-    fn promise(&self) -> Promise {
+    pub(super) fn promise(&self) -> Promise {
         Promise { copies: self.copies, domains: self.domains, spans_nodes: self.spans_nodes }
     }
 }

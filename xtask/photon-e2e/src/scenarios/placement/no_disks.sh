@@ -1,5 +1,6 @@
 #!/bin/bash
 # A node without object disks serves S3 and images, and the join of a small node names the choices.
+# The backup of a node that accepts no disks is restored with its objects.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/lan.sh"
 . "$(dirname "$0")/disks.sh"
@@ -31,3 +32,15 @@ for text in "$PWD/n3.disk" 'storage copies --at-least 2' 'storage copies --at-mo
     prints "$text" cat n3.log
 done
 photon storage object put objects/ab files/after-n3
+
+printf '[disks]\naccept = "none"\nfolders = ["%s/absent"]\n' "$PWD" >> n1/config/lightningstor.toml
+echo 'correct horse battery' > passphrase
+export PHOTON_PASSPHRASE_FILE=$PWD/passphrase
+photon backup target add nas nas --data n1
+photon backup create nas --data n1
+for node in n3 n2 n1; do stop $node TERM; done
+unset LIGHTNINGSTOR__DISKS__FOLDERS
+photon restore nas --data rebuilt --yes
+start n1 "$PHOTON" up --data rebuilt
+has files/through-n2 objects/aa
+[[ ! -e absent ]]
