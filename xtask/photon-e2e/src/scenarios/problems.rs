@@ -5,6 +5,10 @@ use anyhow::Result;
 
 use super::{Run, scripts::script};
 
+pub(super) async fn every_problem_in_the_manual_has_a_cause(run: Run) -> Result<()> {
+    script(run, "problems/coverage.sh").await
+}
+
 pub(super) async fn problems_of_services_are_reported(run: Run) -> Result<()> {
     script(run, "problems/services.sh").await
 }
@@ -19,6 +23,10 @@ pub(super) async fn problems_of_disks_are_reported(run: Run) -> Result<()> {
 
 pub(super) async fn problems_of_object_placement_are_reported(run: Run) -> Result<()> {
     script(run, "problems/objects.sh").await
+}
+
+pub(super) async fn problems_of_replicas_are_reported(run: Run) -> Result<()> {
+    script(run, "problems/replicas.sh").await
 }
 
 pub(super) async fn problems_of_nodes_are_reported(run: Run) -> Result<()> {

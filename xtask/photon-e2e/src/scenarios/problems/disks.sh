@@ -1,5 +1,5 @@
 #!/bin/bash
-# The problems of full and broken disks. All views show the same list, and a restart announces nothing.
+# The problems of full, broken and hung disks. All views show the same list, and a restart announces nothing.
 # shellcheck source=/dev/null disable=SC2154 # `repository` is rounds.sh's.
 . "$(dirname "$0")/rounds.sh"
 
@@ -45,6 +45,19 @@ make_read_only() {
     restart "$1"
 }
 make_writable() { umount --lazy "n1/$1/$2"; }
+# FlareDB's log moves to a FUSE mount, which hangs while its process is stopped.
+hang_log() {
+    local dir=n1/flaredb-1/raft/log
+    photon down --data n1
+    bindfs -f $dir $dir &
+    pids[log]=$!
+    eventually prints fuse stat --file-system --format %T $dir
+    up
+    photon project limit default --db-space 16M
+    photon db create leases --size 1M
+    photon db record put leases holder one --ttl 1h
+    kill -STOP "${pids[log]}"
+}
 add_absent_pool() { configure plasmavmc node.pools.fast "path = \"$PWD/pool\"\nrequire_mount = false"; }
 
 truncate -s 3G disk
@@ -93,3 +106,4 @@ round full
 photon status --wait-s 90
 round storage
 round files
+round hung

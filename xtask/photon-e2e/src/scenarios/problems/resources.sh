@@ -37,7 +37,7 @@ take_port() {
 }
 free_port() {
     prints 192.168.1.10 photon dns record list ports.test
-    fails prints 192.168.1.11 photon dns record list ports.test
+    omits 192.168.1.11 photon dns record list ports.test
     kill "$port_holder"
     eventually prints 192.168.1.11 photon dns record list ports.test
     photon lb delete partial --cascade --yes

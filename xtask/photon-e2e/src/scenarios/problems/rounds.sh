@@ -2,21 +2,12 @@
 # Runs the rounds of table.txt on the mock LAN, with a webhook and a mail server at the pc.
 # shellcheck source=/dev/null disable=SC2154 # `pids` is common.sh's.
 . "$(dirname "$0")/../scripts/lan.sh"
+. "$(dirname "$0")/table.sh"
 
 scripts=$(dirname "$0")
-repository=$scripts/../../../../..
 # The node at which `photon doctor` runs.
 observer=n1
 declare -A caused_at
-
-table() { sed -e '/^#/d' -e 's/ | /|/g' "$scripts/table.txt"; }
-# shellcheck disable=SC2016 # Markdown's backticks.
-manual() { sed -n 's/^| `\([^`]*\)` | \(error\|warning\|either\) |.*/\1|\2/p' "$repository/docs/operations/problems.md"; }
-
-# The manual and the table have the same kinds and severities, and every round is run.
-diff <(manual | cut -d'|' -f1 | sort) <(table | cut -d'|' -f2 | sort) >&2
-fails grep -vxFf <(table | cut -d'|' -f2,4) <(manual | grep -v either) >&2
-diff <(table | cut -d'|' -f1 | sort -u) <(sed -n 's/^round //p' "$scripts"/*.sh | sort) >&2
 
 add_channels() {
     photon pki init --dir mail --cluster mail

@@ -26,6 +26,13 @@ prints() {
     [[ $printed == *"$1"* ]] || { echo "no $1 in: $printed" >&2 && return 1; }
 }
 
+# omits TEXT COMMAND...: unlike `fails prints`, this requires that the command succeeds.
+omits() {
+    local printed
+    printed=$("${@:2}") || return
+    [[ $printed != *"$1"* ]] || { echo "$1 is in: $printed" >&2 && return 1; }
+}
+
 # refused TEXT COMMAND...
 refused() {
     if "${@:2}" > refusal.log 2>&1; then echo "not refused: ${*:2}" >&2 && return 1; fi
