@@ -38,7 +38,7 @@ swap() {
 # reports SERVICE TEXT: `photon doctor` has an error about the service's database.
 reports() {
     refused '' photon --output json doctor || return
-    photon --output json doctor > findings.json || true
+    photon --output json doctor > findings.json || [[ -s findings.json ]] || return
     jq -e --arg service "$1" --arg text "$2" 'any(.level == "error" and .check == "database"
         and (.subject | startswith($service)) and (.found | contains($text)) and (.fix | contains("photon restore")))' findings.json
 }

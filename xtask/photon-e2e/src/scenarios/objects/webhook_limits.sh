@@ -30,7 +30,7 @@ set_hook http://app.test:8080/secret-path
 as shop storage event add events app
 upload first
 eventually is_delivered first
-fails prints secret-path as shop -o json storage webhook list
+omits secret-path as shop -o json storage webhook list
 
 prints '[]' as other -o json storage webhook list
 refused 'no webhook' as other storage webhook delete app --force

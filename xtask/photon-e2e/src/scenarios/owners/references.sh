@@ -64,5 +64,5 @@ id=$(photon -o json project show shop | jq -er .id)
 prints allowed photon -o json net access show
 prints "$id" photon -o json net list
 eventually photon project delete shop
-fails prints allowed photon -o json net access show
-fails prints "$id" photon -o json net list
+omits allowed photon -o json net access show
+omits "$id" photon -o json net list

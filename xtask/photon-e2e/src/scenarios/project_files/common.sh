@@ -25,7 +25,7 @@ exits() {
 
 # plan CALLER FILE [OPTIONS]: writes plan.json, and sets `consent` to the options that allow all its losses.
 plan() {
-    "$1" -o json diff "${@:2}" --prune > plan.json || (($? == 2))
+    "$1" -o json diff "${@:2}" --prune > plan.json || (($? == 2)) || return
     mapfile -t consent < <(jq -r '.steps[] | select(.loses) | "--allow-destroy=" + .resource' plan.json)
 }
 

@@ -52,7 +52,7 @@ take_snapshot second
 ((sectors[first] > 0 && sectors[second] > sectors[first]))
 unwanted=$(snapshot_id unwanted)
 photon vm snapshot delete unwanted
-fails prints "$unwanted" qemu-img snapshot -lU "$(file_at $replica)"
+omits "$unwanted" qemu-img snapshot -lU "$(file_at $replica)"
 has_caught_up 'a deletion'
 photon vm snapshot restore first
 has_copies $replica

@@ -50,7 +50,7 @@ has_copies() { photon -o json vm volume show "$volume" | jq -e ".copies | join(\
 
 # stored FILE [QEMU_IMG_OPTIONS]: prints how many sectors in a row hold their own number.
 stored() {
-    qemu-img convert -U -f qcow2 -O raw "${@:2}" "$1" content.raw
+    qemu-img convert -U -f qcow2 -O raw "${@:2}" "$1" content.raw || return
     count_sectors content.raw
 }
 count_sectors() {

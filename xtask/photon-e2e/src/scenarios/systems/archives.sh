@@ -16,10 +16,10 @@ make_ova() {
 # volume_equals VOLUME FILE
 volume_equals() { rm -f exported.raw && photon vm volume export "$1" exported.raw && cmp exported.raw "$2"; }
 
-# Prints all resources and files that an import could leave.
+# Prints all resources and files that an import could leave. Callers see only the output, not the status.
 inventory() {
-    photon -o json vm list | jq '.[].id'
-    photon -o json vm volume list | jq '.[].id'
-    photon -o json image list | jq '.[].id'
+    photon -o json vm list | jq '.[].id' || echo 'instances cannot be listed'
+    photon -o json vm volume list | jq '.[].id' || echo 'volumes cannot be listed'
+    photon -o json image list | jq '.[].id' || echo 'images cannot be listed'
     find n?/plasmavmc/volumes -type f ! -name .probe | sort
 }

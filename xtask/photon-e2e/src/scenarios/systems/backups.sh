@@ -38,13 +38,15 @@ changes=('' true 'echo one | dd of=$disk conv=notrunc,fsync seek=9000'
     'dd if=/dev/zero of=$disk conv=notrunc bs=1M count=1; echo two | dd of=$disk conv=notrunc,fsync seek=2097160')
 ids=()
 for n in 1 2 3; do
-    cp $((n - 1)).raw $n.raw && disk=$n.raw sh -ec "${changes[n]}"
+    cp $((n - 1)).raw $n.raw
+    disk=$n.raw sh -ec "${changes[n]}"
     inside web "disk=/dev/vdb; ${changes[n]}"
     photon -o json vm backup create web --target far > backup.json
     jq -e "if $n == 1 then .transferred_bytes > 16e6 else .transferred_bytes < 1.1e6 and .read_bytes == 1048576 end" backup.json
     ids[n]=$(jq -r .id backup.json)
 done
-photon vm volume export data live.raw && qemu-img compare live.raw 3.raw
+photon vm volume export data live.raw
+qemu-img compare live.raw 3.raw
 
 tenant shop
 as shop -o json vm backup list --target far | jq -e 'length == 0'
@@ -70,7 +72,8 @@ eventually scheduled
 first=$(cat last.log)
 photon image capture web captured
 photon vm launch captured copy --no-network --memory 128M
-photon vm export copy copy.raw && qemu-img compare copy.raw guest/disk.qcow2
+photon vm export copy copy.raw
+qemu-img compare copy.raw guest/disk.qcow2
 photon vm delete copy
 eventually on n2 vm exec back-3 -- true
 eventually scheduled "$first"
@@ -78,6 +81,6 @@ photon vm backup schedule web --off
 photon -o json vm backup list --target far | jq -e 'map(select(.is_scheduled | not)) | length == 2'
 is_clean() {
     for id in $(photon -o json vm backup list --target far | jq -r '.[].id'); do photon vm backup delete "$id" --target far; done
-    [[ $(photon -o json vm snapshot list) == '[]' ]] && fails prints vms on n2 storage object list safe
+    [[ $(photon -o json vm snapshot list) == '[]' ]] && omits vms on n2 storage object list safe
 }
 eventually is_clean

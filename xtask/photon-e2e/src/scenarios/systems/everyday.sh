@@ -38,7 +38,7 @@ photon vm delete copy
 photon vm launch writer uefi --memory 64M --no-network --firmware uefi --off
 photon vm clone uefi uefi-copy --off --disk 2M
 of uefi-copy '.hardware.firmware == "UEFI" and .volumes[0].size_bytes == 2097152 and .interfaces == []'
-eventually fails prints backup photon vm snapshot list
+eventually omits backup photon vm snapshot list
 
 echo 'These guests ignore the power button, so each takes its whole timeout.' >&2
 photon vm update web --deletion-protection false

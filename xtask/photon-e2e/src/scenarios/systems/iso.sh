@@ -22,7 +22,8 @@ inside box 'grep -w avx2 /proc/cpuinfo; zcat /system.gz > /dev/vda; sync'
 photon vm restart box
 from_disk
 
-tenant default && tenant shop
+tenant default
+tenant shop
 refused 'no instance' as shop vm screen "$(of box .id)"
 as default vm screen box --port 5901 --keep &
 eventually at pc gvnccapture 127.0.0.1:1 before.png
@@ -39,8 +40,10 @@ change_cd() {
     eventually of box '.generation == .realized_generation and .reason == ""'
     inside box '(sleep 1; reboot -f) > /dev/null 2>&1 &'
 }
-change_cd '' && from_disk
-change_cd installer && from_cd
+change_cd ''
+from_disk
+change_cd installer
+from_cd
 
 refused 'stop the instance' photon vm update box --disk-bus sata
 refused 'no CPU model' photon vm update box --cpu-model 'max,x=y'

@@ -24,5 +24,5 @@ eventually inside web-1 'grep -x 4194304 /sys/block/*/size; test "$(nproc)" = 2'
 
 tofu destroy -auto-approve
 for list in vm 'vm volume' 'vm key'; do eval "photon -o json $list list" | jq -e 'length == 0'; done
-fails prints web-1 photon net port list
-fails prints assets photon storage bucket list
+omits web-1 photon net port list
+omits assets photon storage bucket list

@@ -31,5 +31,6 @@ eventually of web '.state == "RUNNING"'
 eventually inside web 'test -e /written'
 
 inside web 'date -s 2001-01-01'
-photon vm pause web && photon vm resume web
+photon vm pause web
+photon vm resume web
 eventually inside web 'test "$(date +%Y)" != 2001'

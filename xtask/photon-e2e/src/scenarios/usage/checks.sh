@@ -3,7 +3,7 @@
 
 # holds FILTER ARGUMENTS...: jq's filter is true of what photon prints.
 holds() {
-    photon -o json "${@:2}" > figures.json
+    photon -o json "${@:2}" > figures.json || return
     jq -e "$1" figures.json || { cat figures.json && return 1; }
 }
 
