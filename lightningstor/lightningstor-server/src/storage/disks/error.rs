@@ -1,5 +1,7 @@
 //! Errors of local and remote disks.
 
+use std::{error::Error as _, iter::successors};
+
 use lightningstor_extents::{DiskId, ReadError, WriteError};
 use photon_runtime::errors::chain;
 use tonic::{Code, Status};
@@ -55,7 +57,11 @@ impl From<Status> for DiskError {
             Code::Internal | Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated => {
                 Self::Failed(status.message().to_owned())
             }
-            _ => Self::Unreachable(chain(&status).to_string()),
+            // Each layer of the transport repeats its cause.
+            _ => Self::Unreachable(match successors(status.source(), |&error| error.source()).last() {
+                Some(cause) => cause.to_string(),
+                None => status.message().to_owned(),
+            }),
         }
     }
 }
@@ -71,5 +77,22 @@ impl From<DiskError> for Status {
             DiskError::Failed(_) => Code::Internal,
         };
         Self::new(code, error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use super::*;
+
+    #[test]
+    fn unreachable_disk_reports_only_the_cause() {
+        let refused = Status::from_error(Box::new(io::Error::other("connection refused")));
+        for (status, cause) in
+            [(refused, "connection refused"), (Status::unavailable("starting"), "starting")]
+        {
+            assert_eq!(DiskError::from(status), DiskError::Unreachable(cause.to_owned()));
+        }
     }
 }
