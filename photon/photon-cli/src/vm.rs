@@ -70,7 +70,7 @@ const SSH_EXAMPLES: &str = "Examples:
 Exits with the status of ssh. The connection is tunneled through the API, so it works wherever photon does.";
 
 const FORWARD_EXAMPLES: &str = "Examples:
-  photon vm forward web 2222:22
+  photon vm forward web 8080:80
   photon vm forward vpn 51820/udp
 The guest's security groups must allow its port from `hosts`.";
 
@@ -257,9 +257,7 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
         VmCommand::Clone(args) => {
             Box::pin(clone::run(*args, &session, PrismNet::connect(context, timeout_s).ok())).await
         }
-        VmCommand::Ssh(args) => {
-            ssh::run(args, &session, &PrismNet::connect(context, timeout_s)?, context).await
-        }
+        VmCommand::Ssh(args) => ssh::run(args, &session, context).await,
         VmCommand::Forward(args) => {
             let client = FiberLb::connect(context, timeout_s)?;
             forward::run(args, &service::Session { client, project: session.project, output }).await

@@ -31,6 +31,7 @@ pub(crate) struct Forward {
     wait: Wait,
 }
 
+const SSH_PORT: u16 = 22;
 /// An idle SSH session or database connection stays open for a day.
 const IDLE_TIMEOUT_MS: u64 = 24 * 60 * 60 * 1_000;
 
@@ -67,6 +68,12 @@ pub(crate) async fn run(args: Forward, session: &Session) -> Result<()> {
         ..LoadBalancerSpec::default()
     };
     balancer::submit(spec, false, wait, session).await?;
+    if guest_port == SSH_PORT && !node_port.is_udp() {
+        remark(
+            "warning: the guest sees all clients at the node's address, so OpenSSH may lock everyone out, \
+             including `photon vm ssh`, after a stranger's failed logins; `photon net forward` avoids that",
+        );
+    }
     remark(&format!("to stop forwarding: {}", session.command(&["delete", &name, "--cascade"])));
     Ok(())
 }

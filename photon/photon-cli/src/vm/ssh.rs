@@ -1,4 +1,7 @@
 //! `photon vm ssh`: runs OpenSSH through a control API tunnel and manages the default login key.
+//!
+//! OpenSSH penalizes a source that disconnects without logging in, so nothing probes the port. The tunnel of the
+//! login itself waits for a guest that is booting.
 
 use std::{
     env, fs,
@@ -6,30 +9,29 @@ use std::{
     os::unix::{fs::DirBuilderExt as _, process::CommandExt as _},
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    time::{Duration, Instant},
+    thread,
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
-use futures::stream;
 use photon_runtime::{
     operator::{Contexts, with_progress},
     output::remark,
 };
 use prismnet_proto::v1::GetDefaultsRequest;
-use tokio::time::sleep;
-use tonic::Code;
+use tokio::task::spawn_blocking;
 
 use super::{Session, instance};
-use crate::{connect::PrismNet, convention::duration, failure::Misuse, net::tunnel::Connect};
+use crate::{connect::PrismNet, convention::duration, failure::Misuse};
 
 const KEY_FILE: &str = "id_ed25519";
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// ssh runs this command in a shell, so the values are passed as environment variables.
-const PROXY_COMMAND: &str =
-    r#"ProxyCommand="$TUNNEL_PROGRAM" net connect --project "$TUNNEL_PROJECT" "$TUNNEL_PORT" %p"#;
+const PROXY_COMMAND: &str = r#"ProxyCommand="$TUNNEL_PROGRAM" net connect --project "$TUNNEL_PROJECT" --wait "$TUNNEL_WAIT" "$TUNNEL_PORT" %p"#;
+/// The start of the line that the proxy command prints when it fails.
+const TUNNEL_ERROR: &str = "error: ";
 /// The name that cloud-init suggests if it has created no default user.
 const NO_USER: &str = "NONE";
+const SSH_FAILURE: i32 = 255;
 const NO_OPENSSH: &str = "OpenSSH cannot be started; install its client, such as the package openssh-client";
 
 /// Arguments of `photon vm ssh`.
@@ -95,12 +97,7 @@ fn public_key() -> Result<String> {
 }
 
 /// Replaces this process with ssh.
-pub(super) async fn run(
-    login: Login,
-    session: &Session,
-    networks: &PrismNet,
-    context: Option<&str>,
-) -> Result<()> {
+pub(super) async fn run(login: Login, session: &Session, context: Option<&str>) -> Result<()> {
     let (user, name) = login.destination.rsplit_once('@').unwrap_or(("", &login.destination));
     let instance = instance::find(name, session).await?;
     let Some(interface) = instance.interfaces.first() else {
@@ -110,28 +107,14 @@ pub(super) async fn run(
         ))
         .into());
     };
-    let target = Connect { port: interface.port_id.clone(), number: login.port };
-    let deadline = Instant::now() + Duration::from_secs(login.wait_s.into());
-    let wait_for_sshd = async {
-        loop {
-            match target.open(networks, &instance.project_id, stream::empty()).await {
-                Err(status) if status.code() == Code::Unavailable && Instant::now() < deadline => {
-                    sleep(RETRY_INTERVAL).await
-                }
-                result => return result.map(drop),
-            }
-        }
-    };
-    let result = with_progress(wait_for_sshd, || format!("waiting for the SSH server of {name}")).await;
-    result.with_context(|| format!("instance {name} cannot be reached"))?;
-
     let dir = ssh_dir()?;
     let program = env::current_exe()?;
     let ssh = |user: &str| {
         let mut ssh = Command::new("ssh");
         ssh.env("TUNNEL_PROGRAM", &program)
             .env("TUNNEL_PROJECT", &instance.project_id)
-            .env("TUNNEL_PORT", &target.port);
+            .env("TUNNEL_WAIT", format!("{}s", login.wait_s))
+            .env("TUNNEL_PORT", &interface.port_id);
         ssh.envs(context.map(|name| ("PHOTON_CONTEXT", name)));
         // Host keys are stored by instance ID, because names and addresses get reused. TLS authenticates the
         // tunnel itself.
@@ -149,7 +132,15 @@ pub(super) async fn run(
         ssh.args(["-p", &login.port.to_string(), "-l", user, &format!("photon-{}", instance.id)]);
         ssh
     };
-    let user = if user.is_empty() { default_user(ssh("root"), name)? } else { user.to_owned() };
+    let user = match user {
+        "" => {
+            let root_login = ssh("root");
+            let instance = name.to_owned();
+            let detection = spawn_blocking(move || default_user(root_login, &instance));
+            with_progress(detection, || format!("waiting for the SSH server of {name}")).await??
+        }
+        user => user.to_owned(),
+    };
     Err(ssh(&user).args(&login.arguments).exec()).context(NO_OPENSSH)
 }
 
@@ -165,13 +156,23 @@ fn default_user(mut root_login: Command, instance: &str) -> Result<String> {
         .args(["-o", "BatchMode=yes", "true"])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
-        .stderr(Stdio::null());
+        .stderr(Stdio::piped());
     let mut probe = root_login.spawn().context(NO_OPENSSH)?;
+    let stderr = probe.stderr.take().context("ssh has no error output")?;
+    let errors = thread::spawn(move || {
+        let lines: Vec<String> = BufReader::new(stderr).lines().map_while(Result::ok).collect();
+        tunnel_error(&lines)
+    });
     let lines = BufReader::new(probe.stdout.take().context("ssh has no output")?).lines();
     let user = lines.map_while(Result::ok).find_map(|line| suggested_user(&line));
     // cloud-init's command sleeps for ten seconds after printing the message.
     probe.kill()?;
-    probe.wait()?;
+    let status = probe.wait()?;
+    if status.code() == Some(SSH_FAILURE)
+        && let Ok(Some(reason)) = errors.join()
+    {
+        bail!("instance {instance} cannot be reached: {reason}");
+    }
     if user.as_deref() == Some(NO_USER) {
         let message = format!(
             "instance {instance} has no default user, because `users` in its user data lacks `default`, so the \
@@ -180,6 +181,14 @@ fn default_user(mut root_login: Command, instance: &str) -> Result<String> {
         return Err(Misuse(message).into());
     }
     Ok(user.unwrap_or_else(|| "root".to_owned()))
+}
+
+/// Returns the proxy command's error with its causes and advice, from the error output of ssh.
+fn tunnel_error(lines: &[String]) -> Option<String> {
+    let mut lines = lines.iter().skip_while(|line| !line.starts_with(TUNNEL_ERROR));
+    let first = lines.next()?.strip_prefix(TUNNEL_ERROR)?;
+    let details = lines.take_while(|line| line.starts_with(' ')).map(String::as_str);
+    Some([first].into_iter().chain(details).collect::<Vec<_>>().join("\n"))
 }
 
 fn suggested_user(line: &str) -> Option<String> {
@@ -199,6 +208,19 @@ mod tests {
         assert_eq!(suggested_user(&line("cloud-user")).unwrap(), "cloud-user");
         assert_eq!(suggested_user(&line("$(id)")), None);
         assert_eq!(suggested_user("Welcome"), None);
+    }
+
+    #[test]
+    fn failed_tunnel_ends_the_login_but_a_refused_key_does_not() {
+        let detect = |stderr: &str| {
+            let mut login = Command::new("sh");
+            login.args(["-c", &format!("echo '{stderr}' >&2; exit 255")]);
+            default_user(login, "web").map_err(|error| error.to_string())
+        };
+
+        let message = detect("error: failed\n  because: no answer\nConnection closed").unwrap_err();
+        assert_eq!(message, "instance web cannot be reached: failed\n  because: no answer");
+        assert_eq!(detect("root@web: Permission denied (publickey).").unwrap(), "root");
     }
 
     #[test]

@@ -9,6 +9,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Flaredb    40 systems::backups_restore_here_and_in_a_new_cloud "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy curl socat",
     Gate Flaredb     8 isolation::system_project_owns_images_and_backups "root ip curl jq python3 qemu-system-x86_64 qemu-img",
     Full Flaredb    25 isolation::system_project_follows_the_image_settings "root ip curl jq nft socat qemu-system-x86_64 qemu-img",
+    Full Flaredb    10 isolation::tunnel_waits_for_its_guest_without_probing "root ip nft socat",
     Full Flaredb   210 systems::backups_read_only_changes_while_the_bitmap_is_trusted "root ip jq nft curl python3 qemu-system-x86_64 qemu-img busybox syslinux mcopy",
     Full Flaredb   222 systems::cloud_backups_restore_one_instance_with_its_identity "root ip jq nft curl qemu-system-x86_64 qemu-img busybox syslinux mcopy",
     Full Flaredb   265 systems::lost_disks_come_back_in_place_and_on_a_new_host "root ip jq nft curl qemu-system-x86_64 qemu-img busybox syslinux mcopy swtpm /usr/share/OVMF",
