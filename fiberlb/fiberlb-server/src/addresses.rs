@@ -69,6 +69,8 @@ pub(crate) fn start(
     reports: &Reports,
     context: &Context,
 ) -> Result<CancellationToken, StartError> {
+    // Inherited addresses need their interfaces with the first plan.
+    reports.refresh_node_addresses();
     let registry = &config.registry;
     let handover = HandoverFile::new(context.takeover.clone());
     let closing = bgp::start(node, config, plans.clone(), reports, handover.clone(), context)?;

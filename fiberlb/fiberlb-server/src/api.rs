@@ -17,6 +17,7 @@ mod policies;
 mod pools;
 mod problems;
 mod projects;
+mod ranges;
 pub(crate) mod requests;
 mod rollback;
 mod sharing;

@@ -117,7 +117,9 @@ fn all_problems(
         problems
             .extend(certificates::problems(plan, id, now_unix_ms).into_iter().map(|problem| (id, problem)));
     }
-    with_unique_names(problems)
+    let mut problems = with_unique_names(problems);
+    problems.extend(outages::address_pool_problems(plan, nodes));
+    problems
 }
 
 /// Replaces repeated names, which the Octavia API allows, with the resources' IDs.

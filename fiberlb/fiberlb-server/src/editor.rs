@@ -23,6 +23,7 @@ mod policies;
 mod pools;
 mod ports;
 mod projects;
+mod ranges;
 mod read;
 mod secrets;
 mod site_addresses;
@@ -65,6 +66,7 @@ pub(crate) use self::{
     policies::{CreatePolicy, DeletePolicy, UpdatePolicy, find_policy},
     pools::{CreatePool, DeletePool, UpdatePool},
     projects::{CloseProject, LimitProject},
+    ranges::MoveBalancer,
     read::decode_member,
     secrets::{JoinSecrets, StoreSecret},
     site_addresses::{ReleaseAddresses, RevertAddress},

@@ -5,7 +5,8 @@
 //! is reported in the listener's status. `service` selects the eligible listeners, `reconciler` writes the
 //! plan and member health to the program's tables, and `next_hops` resolves routes to members.
 //!
-//! The program keeps running after the process exits. Only one process at a time writes its tables.
+//! The program outlives a crash, and a stop while it has connections. It is unloaded once no listener and no
+//! flow needs it. Only one process at a time writes its tables.
 
 mod next_hops;
 mod reconciler;

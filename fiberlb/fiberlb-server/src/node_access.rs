@@ -1,5 +1,6 @@
 //! Reports this node's bound ports to PrismNET, which opens them to guests and to their project's webhooks.
-//! Also reports the subnets that members use, so that PrismNET keeps them.
+//! Also reports the subnets that members use, so that PrismNET keeps them. The response has the node's forwarded
+//! ports.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -14,15 +15,15 @@ use tonic::Code;
 
 use crate::{
     cloud::Cloud,
+    forwards::{TCP, UDP},
     plan::Plan,
     reports::{NodeStatus, Reports},
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How often an unchanged report is resent, to repair PrismNET's record after a restore.
+/// How often an unchanged report is resent, to repair PrismNET's record after a restore, and to learn of a
+/// guest that has brought its forwarded ports to this node.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
-const TCP: u32 = 6;
-const UDP: u32 = 17;
 
 pub(crate) fn start(
     node: &str,
@@ -34,6 +35,7 @@ pub(crate) fn start(
     let Some(mut client) = cloud.networks.clone().map(NodeAccessClient::new) else { return };
     let node = node.to_owned();
     let mut status = reports.subscribe();
+    let reports = reports.clone();
     let publish = async move {
         let mut published = None;
         let mut published_at = Instant::now();
@@ -48,7 +50,10 @@ pub(crate) fn start(
                 published = None;
                 continue;
             }
-            let report = report(&node, &plan, &status.borrow());
+            let (report, ports) = {
+                let current = status.borrow();
+                (report(&node, &plan, &current), current.bound_ports().collect())
+            };
             if published.as_ref() == Some(&report) && published_at.elapsed() < RESYNC_INTERVAL {
                 continue;
             }
@@ -56,10 +61,14 @@ pub(crate) fn start(
             match client.report_balancers(request).await {
                 Err(error) if error.code() != Code::Unimplemented => {
                     tracing::debug!(error = error.message(), "could not report the listeners to PrismNET");
+                    reports.set_forwards_unavailable();
                     published = None;
                     sleep(RETRY_INTERVAL).await;
                 }
-                _ => {
+                result => {
+                    let forwards = result.map(|response| response.into_inner().forwards).unwrap_or_default();
+                    let latest = Arc::clone(&plans.borrow());
+                    reports.set_forwards(&latest, forwards, ports);
                     published = Some(report);
                     published_at = Instant::now();
                 }

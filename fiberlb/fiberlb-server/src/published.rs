@@ -79,6 +79,11 @@ pub(crate) fn names_of(record: &BalancerRecord, targets: &Targets) -> ResourceNa
     names
 }
 
+/// Whether one of `nodes` holds an address of a pool.
+pub(crate) fn is_held(address: IpAddr, nodes: &NodeRecords) -> bool {
+    nodes.values().any(|node| node.addresses.contains(&address))
+}
+
 /// The addresses at which all ports of a load balancer are served now. Its previous addresses do not count.
 pub(crate) fn serving(
     plan: &Plan,
@@ -105,7 +110,7 @@ pub(crate) fn serving(
 
 /// The addresses of a load balancer that is served nowhere, and whose names have had none.
 fn fallback(record: &BalancerRecord, nodes: &NodeRecords) -> BTreeSet<IpAddr> {
-    let address = record.previous_addresses().last().copied().unwrap_or_else(|| record.client_address());
+    let address = record.previous_addresses.last().copied().unwrap_or_else(|| record.client_address());
     let of_nodes = nodes.values().filter_map(|node| node.public_address);
     let addresses: BTreeSet<IpAddr> = address.map_or_else(|| of_nodes.collect(), |address| [address].into());
     if addresses.is_empty() { [Ipv4Addr::LOCALHOST.into()].into() } else { addresses }
@@ -124,7 +129,7 @@ pub(crate) fn all_names(
         let Some(record) = state.balancers.get(&id) else { continue };
         let mut addresses = serving(plan, id, record, nodes);
         if addresses.is_empty() {
-            let can_change = record.address.is_none() || !record.previous_addresses().is_empty();
+            let can_change = record.address.is_none() || !record.previous_addresses.is_empty();
             addresses =
                 previous.remove(&id).filter(|_| can_change).unwrap_or_else(|| fallback(record, nodes));
         }

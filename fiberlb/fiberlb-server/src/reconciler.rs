@@ -51,6 +51,7 @@ impl Reconciler {
         self.start_isolation(context);
         self.start_names(context);
         context.spawn_watcher("previous addresses", self.clone().release_previous_addresses());
+        context.spawn_watcher("address pool moves", self.clone().finish_moves());
         let shutdown = context.tasks.shutdown();
         let reconciler = self.clone();
         let hosts_shutdown = shutdown.clone();

@@ -7,6 +7,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 
@@ -14,11 +15,14 @@ use fiberlb_balance::{Report, State};
 use metadata_store::Version;
 use photon_addresses::{default_route, link};
 use photon_runtime::Context;
+use prismnet_proto::v1::NodeForward;
 use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::{
     address_changes::AddressChanges,
+    forwards::{self, TCP, UDP},
+    interfaces::Interfaces,
     metadata::{
         ServiceStore,
         addresses::RouterRecord,
@@ -54,6 +58,7 @@ pub(crate) struct NodeStatus {
     addresses: BTreeSet<IpAddr>,
     /// The addresses that this node holds at the same time as other nodes.
     shared_addresses: BTreeSet<IpAddr>,
+    interfaces: Arc<Interfaces>,
     failed_interfaces: BTreeSet<String>,
     routers: BTreeMap<IpAddr, RouterRecord>,
     pub(crate) node_addresses: BTreeSet<IpAddr>,
@@ -61,9 +66,18 @@ pub(crate) struct NodeStatus {
     default_address: Option<IpAddr>,
     pub(crate) bound_tcp: BTreeSet<SocketAddr>,
     pub(crate) bound_udp: BTreeSet<SocketAddr>,
+    /// The node's forwarded ports, as PrismNET last reported them.
+    forwards: Vec<NodeForward>,
+    /// The listeners that those hide.
+    hidden_listeners: BTreeMap<Uuid, Finding>,
+    /// The ports that were bound when `forwards` was requested. `None` while PrismNET does not answer.
+    checked_ports: Option<BTreeSet<Port>>,
     /// The bound sockets have changed since subscribers were last notified of a plan.
     has_socket_changes: bool,
 }
+
+/// A protocol number and a port.
+pub(crate) type Port = (u32, u16);
 
 /// A problem with a listener or a member.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,6 +86,12 @@ struct Finding {
     is_down: bool,
     is_barred: bool,
     message: String,
+}
+
+impl Finding {
+    fn barred(reason: String) -> Self {
+        Self { gets_traffic: false, is_down: true, is_barred: true, message: truncate_message(reason) }
+    }
 }
 
 impl Reports {
@@ -85,7 +105,8 @@ impl Reports {
             status.listeners.retain(|id, _| plan.has_listener(*id));
             status.members.retain(|id, _| plan.pools.contains_key(id));
             let has_socket_changes = mem::take(&mut status.has_socket_changes);
-            has_socket_changes
+            status.find_hidden_listeners(plan)
+                || has_socket_changes
                 || status.version != version
                 || status.listeners.len() + status.members.len() != count
         });
@@ -102,7 +123,36 @@ impl Reports {
         });
     }
 
-    fn refresh_node_addresses(&self) {
+    /// Records the forwarded ports that PrismNET reported while `ports` were bound.
+    pub(crate) fn set_forwards(&self, plan: &Plan, forwards: Vec<NodeForward>, ports: BTreeSet<Port>) {
+        self.0.send_if_modified(|status| {
+            let was_waiting = status.awaits_forwards();
+            status.forwards = forwards;
+            status.checked_ports = Some(ports);
+            status.find_hidden_listeners(plan) || status.awaits_forwards() != was_waiting
+        });
+    }
+
+    /// Keeps the last known forwarded ports, and lets no change wait for newer ones.
+    pub(crate) fn set_forwards_unavailable(&self) {
+        self.0.send_if_modified(|status| {
+            let was_waiting = status.awaits_forwards();
+            status.checked_ports = None;
+            was_waiting
+        });
+    }
+
+    /// This node's interfaces. The result stays the same allocation until they change.
+    pub(crate) fn interfaces(&self) -> Arc<Interfaces> {
+        Arc::clone(&self.0.borrow().interfaces)
+    }
+
+    pub(crate) fn refresh_node_addresses(&self) {
+        match Interfaces::read() {
+            Ok(interfaces) if interfaces == *self.interfaces() => {}
+            Ok(interfaces) => self.0.send_modify(|status| status.interfaces = Arc::new(interfaces)),
+            Err(error) => tracing::warn!(%error, "could not list the network interfaces"),
+        }
         let addresses = link::node_addresses();
         let default_address = default_route::find();
         self.0.send_if_modified(|status| {
@@ -131,15 +181,7 @@ impl Reports {
 
     /// Records that this node cannot bind a listener's port or address until an operator changes the node.
     pub(crate) fn set_listener_barred(&self, id: Uuid, reason: String) {
-        self.set_finding(
-            id,
-            Some(Finding {
-                gets_traffic: false,
-                is_down: true,
-                is_barred: true,
-                message: truncate_message(reason),
-            }),
-        );
+        self.set_finding(id, Some(Finding::barred(reason)));
     }
 
     fn set_finding(&self, id: Uuid, finding: Option<Finding>) {
@@ -266,20 +308,42 @@ impl NodeStatus {
 
     /// Whether a listener of the applied plan receives traffic.
     pub(crate) fn serves(&self, listener: Uuid) -> bool {
-        self.listeners.get(&listener).is_none_or(|finding| finding.gets_traffic)
+        let finding = self.hidden_listeners.get(&listener).or_else(|| self.listeners.get(&listener));
+        finding.is_none_or(|finding| finding.gets_traffic)
+    }
+
+    pub(crate) fn bound_ports(&self) -> impl Iterator<Item = Port> {
+        let tcp = self.bound_tcp.iter().map(|address| (TCP, address.port()));
+        tcp.chain(self.bound_udp.iter().map(|address| (UDP, address.port())))
+    }
+
+    fn awaits_forwards(&self) -> bool {
+        self.checked_ports
+            .as_ref()
+            .is_some_and(|checked| self.bound_ports().any(|port| !checked.contains(&port)))
+    }
+
+    /// Returns true if the result has changed.
+    fn find_hidden_listeners(&mut self, plan: &Plan) -> bool {
+        let messages = forwards::hidden_listeners(plan, &self.forwards).into_iter();
+        let hidden = messages.map(|(id, message)| (id, Finding::barred(message))).collect();
+        mem::replace(&mut self.hidden_listeners, hidden) != self.hidden_listeners
     }
 
     /// Builds the node's status record, without its identity and timestamp.
     pub(crate) fn record(&self) -> NodeRecord {
         let mut remaining_bytes = BYTES_MAX;
-        let listeners = remarks(self.listeners.iter(), &mut remaining_bytes);
+        let others = self.listeners.iter().filter(|(id, _)| !self.hidden_listeners.contains_key(id));
+        let listeners = remarks(self.hidden_listeners.iter().chain(others), &mut remaining_bytes);
         let members = remarks(self.members.values().flatten(), &mut remaining_bytes);
         NodeRecord {
             version: self.version,
             listeners,
             members,
             is_partial: remaining_bytes == 0,
+            awaits_forwards: self.awaits_forwards(),
             addresses: self.addresses.union(&self.shared_addresses).copied().collect(),
+            interfaces: Interfaces::clone(&self.interfaces),
             failed_interfaces: self.failed_interfaces.clone(),
             routers: self.routers.clone(),
             ..NodeRecord::default()
@@ -334,8 +398,6 @@ fn truncate_message(text: String) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use fiberlb_balance::Checker;
     use photon_records::DesiredState as _;
 

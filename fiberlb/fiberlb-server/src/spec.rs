@@ -149,6 +149,7 @@ pub(crate) fn balancer(
                 description: String::new(),
                 is_enabled: true,
                 address: requested.flatten(),
+                previous_addresses: Vec::new(),
                 vip: None,
                 dns_name: String::new(),
                 is_dns_name_restricted: false,

@@ -12,7 +12,7 @@ use aya::{Ebpf, EbpfLoader, include_bytes_aligned};
 use nix::sys::statfs::{BPF_FS_MAGIC, statfs};
 
 use crate::{
-    AttachMode, Error, Hop, Interface, Service, attach,
+    Activity, AttachMode, Error, Hop, Interface, Service, attach, flows,
     layout::{
         FORMAT, MEMBER_SLOTS, Member, MemberValue, NO_MEMBER, SERVICE_SLOTS, ServiceKey, ServiceValue,
         VERDICTS, member_identity, slot_of_service,
@@ -183,6 +183,22 @@ impl Kernel {
             self.cache.rings.remove(slot);
         }
         self.retain_members(|(service, _)| !removed.iter().any(|(_, slot)| slot == service))
+    }
+
+    /// Whether a flow has at least this activity. Reads up to the whole flow table.
+    ///
+    /// # Errors
+    /// [`Error::Table`] if the map cannot be read.
+    pub fn has_activity(&self, activity: Activity) -> Result<bool, Error> {
+        Ok(self.tables.activity(activity, flows::current_tick()?)? >= activity)
+    }
+
+    /// Detaches the program and frees its maps, by removing the directory that [`Self::open`] was given.
+    ///
+    /// # Errors
+    /// If the pins cannot be removed.
+    pub fn unload(self) -> Result<(), Error> {
+        Ok(fs::remove_dir_all(self.pin_dir.parent().unwrap_or(&self.pin_dir))?)
     }
 
     /// Returns a service's traffic counters.

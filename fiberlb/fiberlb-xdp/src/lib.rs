@@ -16,6 +16,7 @@
 mod attach;
 mod deprecated;
 mod error;
+mod flows;
 mod hop;
 mod interface;
 mod kernel;
@@ -30,6 +31,7 @@ mod tests;
 pub use self::{
     attach::AttachMode,
     error::Error,
+    flows::Activity,
     hop::Hop,
     interface::{Interface, interfaces},
     kernel::{Kernel, ServiceCounters, ServiceMember},

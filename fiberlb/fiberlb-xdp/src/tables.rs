@@ -9,10 +9,11 @@ use aya::{
 
 use crate::{
     Error, Interface,
+    flows::{self, Activity, FlowKey, FlowValue},
     layout::{Counters, MAGLEV_ENTRIES, MaglevTable, MemberValue, ServiceKey, ServiceValue, VERDICTS},
 };
 
-/// The names of the maps. Only the program itself uses the first two.
+/// The names of the maps. Only the program itself writes the first two.
 pub(crate) const NAMES: [&str; 8] =
     ["flows", "fragments", "services", "members", "rings", "interfaces", "counters", "verdicts"];
 
@@ -20,6 +21,7 @@ pub(crate) const NAMES: [&str; 8] =
 type Ring = Array<MapData, MaglevTable>;
 
 pub(crate) struct Tables {
+    flows: HashMap<MapData, FlowKey, FlowValue>,
     services: HashMap<MapData, ServiceKey, ServiceValue>,
     members: Array<MapData, MemberValue>,
     rings: ArrayOfMaps<MapData, Ring>,
@@ -43,6 +45,7 @@ impl Tables {
     /// Takes the maps of a loaded program.
     pub(crate) fn from_program(program: &mut Ebpf) -> Result<Self, Error> {
         Ok(Self {
+            flows: table(program, "flows")?,
             services: table(program, "services")?,
             members: table(program, "members")?,
             rings: table(program, "rings")?,
@@ -55,6 +58,19 @@ impl Tables {
     /// Reads all services, including those written by earlier processes.
     pub(crate) fn services(&self) -> Result<BTreeMap<ServiceKey, ServiceValue>, MapError> {
         self.services.iter().collect()
+    }
+
+    /// Reads the flows until it finds one that has at least the activity `enough`.
+    pub(crate) fn activity(&self, enough: Activity, tick: u32) -> Result<Activity, MapError> {
+        let mut highest = Activity::Idle;
+        for entry in self.flows.iter() {
+            let (key, value) = entry?;
+            highest = highest.max(flows::activity(&key, &value, tick));
+            if highest >= enough {
+                break;
+            }
+        }
+        Ok(highest)
     }
 
     /// Reads all member entries, in slot order.

@@ -70,7 +70,7 @@ const SITE_EXAMPLES: &str = "Examples:
   photon lb site remove shop.example";
 
 const ADDRESS_POOL_EXAMPLES: &str = "Examples:
-  photon lb address-pool create office --range 10.0.0.200-10.0.0.220 --interface eth0
+  photon lb address-pool create office --range 10.0.0.200-10.0.0.220
   photon lb address-pool create public --range 192.0.2.0/28 --announce bgp
   photon lb address-pool list
   photon lb address-pool update office --node host-1 --node host-2

@@ -2,7 +2,7 @@
 //! argument.
 //!
 //! A node lists its addresses in every heartbeat, and keeps them for as long as it is alive. When an address
-//! has not been claimed for [`HEARTBEAT_TIMEOUT`], the first live node in the stored order takes it. Each
+//! has not been claimed for [`HEARTBEAT_TIMEOUT`], the first live node in the failover order takes it. Each
 //! later node waits one more [`TAKEOVER_STAGGER`], in case the earlier ones cannot. There is no preemption,
 //! because moving an address back would break its connections again.
 //!
@@ -32,8 +32,12 @@ const LEASE_EXPIRY_WAIT: Duration = Duration::from_secs(6);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The node that wins the election for a vacant address, among those that can take it.
-pub(crate) fn successor(floating: &FloatingAddress, can_take: impl Fn(&str) -> bool) -> Option<&str> {
-    floating.nodes.iter().map(String::as_str).find(|node| can_take(node))
+pub(crate) fn successor<'a>(
+    address: IpAddr,
+    floating: &FloatingAddress,
+    capable: impl Iterator<Item = &'a str>,
+) -> Option<&'a str> {
+    capable.filter(|node| floating.includes(node)).min_by_key(|node| floating.rank(address, node))
 }
 
 /// An action for the reconciler.
@@ -68,7 +72,10 @@ pub(super) struct Election {
 
 #[derive(Debug)]
 struct AddressState {
-    order: Vec<String>,
+    address: IpAddr,
+    floating: FloatingAddress,
+    /// False while this node has no working interface for the address.
+    has_interface: bool,
     /// The other nodes that claim the address, each with the time of its last claim and whether it has the
     /// lease.
     claims: BTreeMap<String, (Duration, bool)>,
@@ -80,8 +87,12 @@ struct AddressState {
 }
 
 impl AddressState {
-    fn rank(&self, node: &str) -> usize {
-        self.order.iter().position(|name| name == node).unwrap_or(usize::MAX)
+    fn rank(&self, node: &str) -> u64 {
+        self.floating.rank(self.address, node)
+    }
+
+    fn may_hold(&self, own: &str) -> bool {
+        self.has_interface && self.floating.includes(own)
     }
 
     /// Whether this node must release the address to `other`, which also holds it.
@@ -117,16 +128,30 @@ impl Election {
         let releases = releases.collect();
         for (address, floating) in addresses {
             let state = self.addresses.entry(*address).or_insert_with(|| AddressState {
-                order: Vec::new(),
+                address: *address,
+                floating: floating.clone(),
+                has_interface: true,
                 claims: BTreeMap::new(),
                 vacant_since: now,
                 held_since: inherited.contains(address).then_some(now),
                 lease: Lease::Unknown,
                 paused_until: Duration::ZERO,
             });
-            state.order.clone_from(&floating.nodes);
+            state.floating.clone_from(floating);
         }
         releases
+    }
+
+    /// Records whether this node has a working interface for an address. Without one, it releases the address.
+    pub(super) fn set_has_interface(&mut self, address: IpAddr, has_interface: bool) {
+        if let Some(state) = self.addresses.get_mut(&address) {
+            state.has_interface = has_interface;
+        }
+    }
+
+    /// Takes no address until the holders on a newly opened interface have been heard.
+    pub(super) fn listen(&mut self, now: Duration) {
+        self.listening_until = now + STARTUP_DELAY;
     }
 
     /// Processes another node's heartbeat.
@@ -182,7 +207,7 @@ impl Election {
                 if yields
                     || was_stalled && !state.claims.is_empty()
                     || is_settled && state.lease == Lease::OtherNode
-                    || state.rank(node) == usize::MAX
+                    || !state.may_hold(node)
                 {
                     state.held_since = None;
                     state.vacant_since = now;
@@ -196,13 +221,15 @@ impl Election {
                 state.vacant_since = now;
                 continue;
             }
+            if !state.may_hold(node) {
+                continue;
+            }
             let rank = state.rank(node);
-            let earlier =
-                state.order.iter().take(rank).filter(|name| last_heartbeats.contains_key(*name)).count();
+            let earlier = last_heartbeats.keys().filter(|name| state.rank(name) < rank).count();
             let delay = TAKEOVER_STAGGER * u32::try_from(earlier).unwrap_or(u32::MAX);
             // The delay starts at the time by which this node would have heard from a holder.
             let since = state.vacant_since.max(*listening_until).max(state.paused_until);
-            if rank < usize::MAX && state.lease != Lease::OtherNode && now >= since + delay {
+            if state.lease != Lease::OtherNode && now >= since + delay {
                 state.held_since = Some(now);
                 steps.push(Step::Take(*address));
             }

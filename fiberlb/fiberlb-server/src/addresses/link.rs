@@ -6,16 +6,14 @@ use std::{
     os::fd::{AsRawFd as _, OwnedFd},
 };
 
-use nix::{
-    ifaddrs::getifaddrs,
-    sys::socket::{MsgFlags, recv, send},
-};
+use nix::sys::socket::{MsgFlags, recv, send};
 use photon_addresses::{
     frames::{self, Mac},
     link,
 };
 
 use super::heartbeat::Heartbeat;
+use crate::interfaces::Interface;
 
 const FRAME_BYTES_MAX: usize = 2_048;
 /// Limits the frames read in one call, so that a flood cannot keep the process busy. Nodes normally send
@@ -32,15 +30,14 @@ pub(super) struct Link {
 
 impl Link {
     /// Opens a packet socket on `interface`. Requires `CAP_NET_RAW`.
-    pub(super) fn open(interface: &str) -> io::Result<Self> {
-        let mut entries = getifaddrs()?.filter(|entry| entry.interface_name == interface);
-        let link_address = entries.find_map(|entry| entry.address?.as_link_addr().copied());
-        let missing =
-            || io::Error::new(io::ErrorKind::NotFound, format!("there is no interface {interface}"));
-        let link_address = link_address.ok_or_else(missing)?;
-        let index = u32::try_from(link_address.ifindex()).map_err(io::Error::other)?;
-        let socket = link::open(index, frames::HEARTBEAT_ETHER_TYPE)?;
-        Ok(Self { socket, mac: link_address.addr().unwrap_or_default(), index })
+    pub(super) fn open(interface: &Interface) -> io::Result<Self> {
+        let socket = link::open(interface.index, frames::HEARTBEAT_ETHER_TYPE)?;
+        Ok(Self { socket, mac: interface.mac, index: interface.index })
+    }
+
+    /// False if the interface has been recreated or has another MAC address.
+    pub(super) fn is_on(&self, interface: &Interface) -> bool {
+        self.index == interface.index && self.mac == interface.mac
     }
 
     pub(super) fn send_heartbeat(&self, heartbeat: &Heartbeat) -> io::Result<()> {

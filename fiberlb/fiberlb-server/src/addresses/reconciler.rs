@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io, mem,
     net::IpAddr,
+    sync::Arc,
     time::Duration,
 };
 
@@ -17,7 +18,7 @@ use super::{
     link::Link,
     netlink,
 };
-use crate::{metadata::addresses::FloatingAddress, reports::Reports};
+use crate::{interfaces::Interfaces, metadata::addresses::FloatingAddress, reports::Reports};
 
 /// The number of heartbeats for which a newly acquired address is announced. A node whose process was killed
 /// keeps responding for the address for two seconds, so neighbour caches must be corrected repeatedly.
@@ -32,7 +33,8 @@ const OPEN_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// A virtual IP that this node holds.
 #[derive(Debug)]
 struct HeldAddress {
-    interface: String,
+    /// The index of the interface that has it.
+    index: u32,
     /// True if the reconciler added the address. Otherwise it was already on the interface and must not be
     /// changed.
     is_managed: bool,
@@ -46,6 +48,10 @@ pub(super) struct AddressReconciler {
     started_at: Instant,
     election: Election,
     addresses: BTreeMap<IpAddr, FloatingAddress>,
+    /// The interfaces from which `selected` was computed.
+    interfaces: Arc<Interfaces>,
+    /// The name of the interface of each address that this node may hold.
+    selected: BTreeMap<IpAddr, String>,
     /// For each interface name, the open link or the time of the last failed attempt to open it.
     links: BTreeMap<String, Result<Link, Instant>>,
     held: BTreeMap<IpAddr, HeldAddress>,
@@ -75,6 +81,8 @@ impl AddressReconciler {
             election: Election::new(node.clone(), Duration::ZERO),
             node,
             addresses: BTreeMap::new(),
+            interfaces: Arc::default(),
+            selected: BTreeMap::new(),
             links: BTreeMap::new(),
             held: BTreeMap::new(),
             inherited,
@@ -93,23 +101,53 @@ impl AddressReconciler {
         let steps = self.election.set_addresses(addresses, &inherited_addresses, self.started_at.elapsed());
         self.apply(steps);
         self.addresses.clone_from(addresses);
-        self.open_links();
+        self.select_interfaces();
         for (address, is_managed) in inherited {
-            if let Some(FloatingAddress { interface, .. }) = addresses.get(&address) {
-                let held = HeldAddress { interface: interface.clone(), is_managed, announcements_left: 0 };
-                self.held.insert(address, held);
+            if let Some(index) = self.link(address).map(|link| link.index) {
+                self.held.insert(address, HeldAddress { index, is_managed, announcements_left: 0 });
             }
         }
-        let is_used =
-            |interface: &String| addresses.values().any(|floating| floating.interface == *interface);
-        self.links.retain(|interface, _| is_used(interface));
         self.report();
+    }
+
+    /// Selects the interface of each address, and moves the held addresses whose interface has changed.
+    fn select_interfaces(&mut self) {
+        self.interfaces = self.reports.interfaces();
+        let own = self.addresses.iter().filter(|(_, floating)| floating.includes(&self.node));
+        let select = |(address, floating): (&IpAddr, &FloatingAddress)| {
+            let (name, _) = self.interfaces.select(&floating.interface, *address).ok()?;
+            Some((*address, name.to_owned()))
+        };
+        self.selected = own.filter_map(select).collect();
+        let names: BTreeSet<&String> = self.selected.values().collect();
+        self.links.retain(|name, link| {
+            let interface = self.interfaces.0.get(name).filter(|_| names.contains(name));
+            interface.is_some_and(|interface| link.as_ref().ok().is_none_or(|link| link.is_on(interface)))
+        });
+        self.open_links();
+        for (address, index) in
+            self.held.iter().map(|(address, held)| (*address, held.index)).collect::<Vec<_>>()
+        {
+            match self.link(address) {
+                // The election releases the address.
+                None => {}
+                Some(link) if link.index == index => self.announce(address),
+                Some(_) => {
+                    self.release(address);
+                    self.apply(vec![Step::Take(address)]);
+                }
+            }
+        }
     }
 
     /// Receives heartbeats, advances the election and applies its steps. Sends a heartbeat on every second
     /// tick.
     pub(super) fn tick(&mut self, leases: &LeaseTable) {
-        self.open_links();
+        if Arc::ptr_eq(&self.interfaces, &self.reports.interfaces()) {
+            self.open_links();
+        } else {
+            self.select_interfaces();
+        }
         let now = self.started_at.elapsed();
         let heartbeats = self.links.values().flatten().flat_map(Link::receive_heartbeats);
         heartbeats
@@ -156,19 +194,25 @@ impl AddressReconciler {
     }
 
     fn open_links(&mut self) {
-        for FloatingAddress { interface, nodes, .. } in self.addresses.values() {
-            let is_due = match self.links.get(interface) {
+        for name in self.selected.values() {
+            let is_due = match self.links.get(name) {
                 Some(Ok(_)) => false,
                 Some(Err(failed_at)) => failed_at.elapsed() >= OPEN_RETRY_INTERVAL,
                 None => true,
             };
-            if is_due && nodes.contains(&self.node) {
-                let link = Link::open(interface).map_err(|error| {
-                    tracing::warn!(interface, %error, "cannot announce virtual IPs on this interface; CAP_NET_RAW is required");
-                    Instant::now()
-                });
-                self.links.insert(interface.clone(), link);
+            let Some(interface) = self.interfaces.0.get(name).filter(|_| is_due) else { continue };
+            let link = Link::open(interface).map_err(|error| {
+                tracing::warn!(interface = name, %error, "cannot announce virtual IPs on this interface; CAP_NET_RAW is required");
+                Instant::now()
+            });
+            if link.is_ok() {
+                self.election.listen(self.started_at.elapsed());
             }
+            self.links.insert(name.clone(), link);
+        }
+        for &address in self.addresses.keys() {
+            let has_interface = self.link(address).is_some();
+            self.election.set_has_interface(address, has_interface);
         }
     }
 
@@ -194,17 +238,15 @@ impl AddressReconciler {
     }
 
     fn acquire(&mut self, address: IpAddr) -> io::Result<()> {
-        let missing = || io::Error::from(io::ErrorKind::NotFound);
-        let interface = self.addresses.get(&address).ok_or_else(missing)?.interface.clone();
-        let link = self.links.get(&interface).and_then(|link| link.as_ref().ok()).ok_or_else(missing)?;
-        let is_managed = match netlink::add(link.index, address, LIFETIME_S) {
+        let index = self.link(address).ok_or(io::ErrorKind::NotFound)?.index;
+        let is_managed = match netlink::add(index, address, LIFETIME_S) {
             Ok(()) => true,
             // Either a killed process left the address and it will expire soon, or an operator configured it
             // permanently.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
             Err(error) => return Err(error),
         };
-        self.held.insert(address, HeldAddress { interface, is_managed, announcements_left: ANNOUNCEMENTS });
+        self.held.insert(address, HeldAddress { index, is_managed, announcements_left: ANNOUNCEMENTS });
         self.announce(address);
         Ok(())
     }
@@ -217,16 +259,17 @@ impl AddressReconciler {
 
     fn release(&mut self, address: IpAddr) {
         let Some(held) = self.held.remove(&address).filter(|held| held.is_managed) else { return };
-        if let Some(Ok(link)) = self.links.get(&held.interface)
-            && let Err(error) = netlink::remove(link.index, address)
+        // A deleted interface has taken its addresses with it.
+        if let Err(error) = netlink::remove(held.index, address)
+            && error.raw_os_error() != Some(nix::libc::ENODEV)
         {
             tracing::warn!(%address, %error, "could not remove a virtual IP; it expires in two seconds");
         }
     }
 
-    /// Returns the link of a held address.
+    /// Returns the link on which this node may hold an address.
     fn link(&self, address: IpAddr) -> Option<&Link> {
-        self.links.get(&self.held.get(&address)?.interface)?.as_ref().ok()
+        self.links.get(self.selected.get(&address)?)?.as_ref().ok()
     }
 
     fn announce(&self, address: IpAddr) {
@@ -246,11 +289,10 @@ impl AddressReconciler {
             self.renew_at = now + RENEW_INTERVAL;
         }
         for (address, held) in &mut self.held {
-            let Some(Ok(link)) = self.links.get(&held.interface) else { continue };
             let result = match held.is_managed {
-                true if is_due => netlink::renew(link.index, *address, LIFETIME_S),
+                true if is_due => netlink::renew(held.index, *address, LIFETIME_S),
                 true => Ok(()),
-                false => netlink::add(link.index, *address, LIFETIME_S),
+                false => netlink::add(held.index, *address, LIFETIME_S),
             };
             match result {
                 Ok(()) => held.is_managed = true,
@@ -264,10 +306,6 @@ impl AddressReconciler {
         }
         to_announce.into_iter().for_each(|address| self.announce(address));
         for (address, error) in failures {
-            // Reopen the link, because the interface may have been recreated.
-            if let Some(held) = self.held.get(&address) {
-                self.links.remove(&held.interface);
-            }
             self.fail(address, &error);
         }
     }
@@ -276,9 +314,7 @@ impl AddressReconciler {
     fn send_heartbeats(&self, released: &[IpAddr]) {
         for (interface, link) in &self.links {
             let Ok(link) = link else { continue };
-            let is_on_interface = |address: &IpAddr| {
-                self.addresses.get(address).is_some_and(|floating| floating.interface == *interface)
-            };
+            let is_on_interface = |address: &IpAddr| self.selected.get(address) == Some(interface);
             let mut heartbeat = Heartbeat::new(&self.cloud, &self.node);
             heartbeat.held = self.election.held();
             heartbeat

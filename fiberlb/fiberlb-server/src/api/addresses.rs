@@ -3,23 +3,26 @@
 use std::{net::IpAddr, ops::RangeInclusive};
 
 use fiberlb_proto::v1::{
-    self, CreateAddressPoolRequest, DeleteAddressPoolRequest, DeleteAddressPoolResponse,
-    ListAddressPoolsRequest, ListAddressPoolsResponse, ListPublicAddressesRequest,
-    ListPublicAddressesResponse, PublicAddress, UpdateAddressPoolRequest, address_pools_server::AddressPools,
+    self, ChangeAddressPoolRequest, ChangeAddressPoolResponse, CreateAddressPoolRequest,
+    DeleteAddressPoolRequest, DeleteAddressPoolResponse, ListAddressPoolsRequest, ListAddressPoolsResponse,
+    ListPublicAddressesRequest, ListPublicAddressesResponse, PublicAddress, UpdateAddressPoolRequest,
+    address_pools_server::AddressPools,
 };
 use metadata_store::Version;
 use photon_records::unix_ms;
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller};
+use super::{Api, Caller, ranges::ensure_placeable};
 use crate::{
     editor::EditError,
     metadata::{
         addresses::{AddressPool, Announcement},
         records::Stamp,
     },
+    placement::Placement,
     spec::{self, InvalidField, quoted},
+    status::NodeRecords,
 };
 
 const NAME_BYTES: RangeInclusive<usize> = 1..=63;
@@ -51,29 +54,46 @@ fn parse_announcement(value: i32) -> Result<Announcement, InvalidField> {
     }
 }
 
-/// Validates a request and builds the pool. The caller fills in the nodes if the request names none.
-fn pool_from_request(request: &CreateAddressPoolRequest, stamp: Stamp) -> Result<AddressPool, InvalidField> {
-    let first = parse_address("first_address", &request.first_address)?;
-    let last = parse_address("last_address", &request.last_address)?;
-    let announcement = parse_announcement(request.announcement)?;
-    let interface = match (announcement, request.interface.as_str()) {
-        (Announcement::Arp, interface) => validate_name("interface", interface, INTERFACE_BYTES)?,
-        (Announcement::Bgp, "") => String::new(),
-        (Announcement::Bgp, interface) => {
-            let accepted = "nothing: addresses that are announced by BGP need no interface";
-            return Err(InvalidField::new("interface", quoted(interface), accepted));
-        }
-    };
-    let nodes = request.machines.clone();
-    let pool = AddressPool { first, last, interface, machines: nodes, announcement, stamp };
-    if first.is_ipv4() != last.is_ipv4() || first > last || pool.span() >= ADDRESSES_MAX {
+pub(super) fn parse_range(first: &str, last: &str) -> Result<(IpAddr, IpAddr), InvalidField> {
+    let first = parse_address("first_address", first)?;
+    let last = parse_address("last_address", last)?;
+    if first.is_ipv4() != last.is_ipv4()
+        || first > last
+        || AddressPool::new(first, last).span() >= ADDRESSES_MAX
+    {
         let accepted = format!("a range of at most {ADDRESSES_MAX} addresses starting at {first}");
         return Err(InvalidField::new("last_address", last, accepted));
     }
-    Ok(pool)
+    Ok((first, last))
 }
 
-fn pool_to_proto(name: String, pool: AddressPool, version: Version) -> v1::AddressPool {
+pub(super) fn parse_interface(announcement: Announcement, name: &str) -> Result<String, InvalidField> {
+    match announcement {
+        _ if name.is_empty() => Ok(String::new()),
+        Announcement::Arp => validate_name("interface", name, INTERFACE_BYTES),
+        Announcement::Bgp => {
+            let accepted = "nothing: addresses that are announced by BGP need no interface";
+            Err(InvalidField::new("interface", quoted(name), accepted))
+        }
+    }
+}
+
+fn pool_from_request(request: &CreateAddressPoolRequest, stamp: Stamp) -> Result<AddressPool, InvalidField> {
+    let (first, last) = parse_range(&request.first_address, &request.last_address)?;
+    let announcement = parse_announcement(request.announcement)?;
+    let interface = parse_interface(announcement, &request.interface)?;
+    Ok(AddressPool { interface, announcement, stamp, ..AddressPool::new(first, last) })
+}
+
+/// With the live `nodes`, which only operators may see, the result has the pool's problems.
+pub(super) fn pool_to_proto(
+    name: String,
+    pool: AddressPool,
+    version: Version,
+    nodes: Option<&NodeRecords>,
+) -> v1::AddressPool {
+    let placement = nodes.map(|nodes| Placement::of_pool(&name, &pool, nodes));
+    let problem = placement.filter(|placement| placement.lacks_failover(&pool));
     v1::AddressPool {
         name,
         first_address: pool.first.to_string(),
@@ -85,24 +105,35 @@ fn pool_to_proto(name: String, pool: AddressPool, version: Version) -> v1::Addre
             Announcement::Arp => v1::AddressAnnouncement::Arp.into(),
             Announcement::Bgp => v1::AddressAnnouncement::Bgp.into(),
         },
+        problems: problem
+            .iter()
+            .map(|problem| format!("{}; {}", problem.shortage(), problem.fix()))
+            .collect(),
     }
 }
 
 impl Api {
-    /// Validates node names. Returns all live nodes if `names` is empty.
-    async fn resolve_nodes(&self, names: Vec<String>) -> Result<Vec<String>, EditError> {
-        if names.is_empty() {
-            return Ok(self.nodes.living().await?.into_keys().collect());
-        }
+    pub(super) async fn validate_nodes(&self, names: &[String]) -> Result<(), EditError> {
         let known_nodes = self.nodes.all().await?;
-        match names.iter().find(|name| !known_nodes.contains_key(*name)) {
-            Some(unknown) => {
-                let accepted = "names of load balancer nodes; see photon node list --service lb";
-                Err(InvalidField::new("machines", quoted(unknown), accepted).into())
-            }
-            None => Ok(names),
-        }
+        let Some(unknown) = names.iter().find(|name| !known_nodes.contains_key(*name)) else { return Ok(()) };
+        let accepted = "names of load balancer nodes; see photon node list --service lb";
+        Err(InvalidField::new("machines", quoted(unknown), accepted).into())
     }
+
+    /// Whether all nodes are known to understand an ARP pool without a list of nodes.
+    async fn can_follow_joins(&self) -> bool {
+        self.editor.release_gate.require("a pool that follows joins").await.is_ok()
+    }
+}
+
+/// Gives a pool the nodes that a request names, or else all nodes.
+fn set_nodes(pool: &mut AddressPool, names: &[String], can_follow_joins: bool, live_nodes: &NodeRecords) {
+    pool.are_nodes_chosen = !names.is_empty();
+    pool.machines = if pool.are_nodes_chosen || can_follow_joins || pool.announcement == Announcement::Bgp {
+        names.to_vec()
+    } else {
+        live_nodes.keys().cloned().collect()
+    };
 }
 
 #[tonic::async_trait]
@@ -117,12 +148,15 @@ impl AddressPools for Api {
         let stamp = Stamp { created_unix_ms: now, updated_unix_ms: now, updated_by: caller.author().name };
         let name = validate_name("name", &request.name, NAME_BYTES).map_err(EditError::from)?;
         let mut pool = pool_from_request(&request, stamp).map_err(EditError::from)?;
-        // In a BGP pool, an empty list means all nodes, including those that join later.
-        if pool.announcement == Announcement::Arp || !pool.machines.is_empty() {
-            pool.machines = self.resolve_nodes(pool.machines).await?;
+        self.validate_nodes(&request.machines).await?;
+        let nodes = self.nodes.living().await.map_err(EditError::from)?;
+        set_nodes(&mut pool, &request.machines, self.can_follow_joins().await, &nodes);
+        if pool.announcement == Announcement::Arp && pool.interface.is_empty() {
+            self.editor.release_gate.require("an address pool without an interface name").await?;
         }
+        ensure_placeable(&name, None, &pool, &nodes)?;
         let version = self.editor.add_address_pool(&name, &pool).await?;
-        Ok(Response::new(pool_to_proto(name, pool, version)))
+        Ok(Response::new(pool_to_proto(name, pool, version, Some(&nodes))))
     }
 
     async fn set_public_address(
@@ -150,9 +184,11 @@ impl AddressPools for Api {
         &self,
         request: Request<ListAddressPoolsRequest>,
     ) -> Result<Response<ListAddressPoolsResponse>, Status> {
-        Caller::admit(&request, Action::Read)?;
+        let caller = Caller::admit(&request, Action::Read)?;
         let (version, pools) = self.editor.address_pools().await.map_err(EditError::from)?;
-        let pools = pools.pools.into_iter().map(|(name, pool)| pool_to_proto(name, pool, version));
+        let nodes = self.nodes.living().await.ok().filter(|_| caller.is_operator());
+        let pools =
+            pools.pools.into_iter().map(|(name, pool)| pool_to_proto(name, pool, version, nodes.as_ref()));
         Ok(Response::new(ListAddressPoolsResponse { address_pools: pools.collect() }))
     }
 
@@ -161,23 +197,28 @@ impl AddressPools for Api {
         request: Request<UpdateAddressPoolRequest>,
     ) -> Result<Response<v1::AddressPool>, Status> {
         let caller = Caller::admit_operator(&request, Action::Write)?;
-        let UpdateAddressPoolRequest { name, machines: nodes } = request.into_inner();
-        let has_explicit_nodes = !nodes.is_empty();
-        let nodes = self.resolve_nodes(nodes).await?;
+        let UpdateAddressPoolRequest { name, machines: names } = request.into_inner();
+        self.validate_nodes(&names).await?;
+        let nodes = self.nodes.living().await.map_err(EditError::from)?;
+        let can_follow_joins = self.can_follow_joins().await;
         let updated_by = caller.author().name;
         let change = |pool: &mut AddressPool| {
-            pool.machines = match pool.announcement {
-                Announcement::Bgp if !has_explicit_nodes => Vec::new(),
-                _ => nodes.clone(),
-            };
+            let follows_joins = can_follow_joins || pool.machines.is_empty();
+            set_nodes(pool, &names, follows_joins, &nodes);
             pool.stamp.updated_unix_ms = unix_ms();
             pool.stamp.updated_by.clone_from(&updated_by);
+            Ok(())
         };
-        self.editor.change_address_pool(&name, change).await?;
-        let (version, mut pools) = self.editor.address_pools().await.map_err(EditError::from)?;
-        let pool = pools.pools.remove(&name);
-        let pool = pool.ok_or_else(|| Status::aborted("the address pool was deleted concurrently"))?;
-        Ok(Response::new(pool_to_proto(name, pool, version)))
+        let (pool, version) = self.editor.change_address_pool(&name, change).await?;
+        Ok(Response::new(pool_to_proto(name, pool, version, Some(&nodes))))
+    }
+
+    async fn change_address_pool(
+        &self,
+        request: Request<ChangeAddressPoolRequest>,
+    ) -> Result<Response<ChangeAddressPoolResponse>, Status> {
+        let caller = Caller::admit_operator(&request, Action::Write)?;
+        Ok(Response::new(Box::pin(self.change_pool(&caller, request.into_inner())).await?))
     }
 
     async fn delete_address_pool(

@@ -51,7 +51,7 @@ impl Api {
             return;
         }
         let mut targets = Targets::default();
-        if let Some(address) = record.address.filter(|_| !record.previous_addresses().is_empty()) {
+        if let Some(address) = record.address.filter(|_| !record.previous_addresses.is_empty()) {
             let (_, pools): (_, AddressPools) = self.editor.address_pools().await.unwrap_or_default();
             targets = Targets::behind_nat(&pools, record, &[address].into());
         }

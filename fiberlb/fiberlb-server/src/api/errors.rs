@@ -37,7 +37,9 @@ impl From<EditError> for Status {
                 AddressError::Exhausted(_) | AddressError::NoFreeAlias | AddressError::TooManyPublic => {
                     Code::ResourceExhausted
                 }
-                AddressError::InUse { .. } => Code::FailedPrecondition,
+                AddressError::InUse { .. } | AddressError::TooSmall { .. } | AddressError::Retired(_) => {
+                    Code::FailedPrecondition
+                }
             },
             EditError::Service(code, _) => *code,
             EditError::Forwarded(status) => status.code(),

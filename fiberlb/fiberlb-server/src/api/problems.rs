@@ -49,9 +49,9 @@ impl Api {
         if problems.len() == known_count {
             problems.extend(self.unserved_dns_names(record).await);
         }
-        for address in record.previous_addresses() {
+        for address in &record.previous_addresses {
             let place = address.map_or_else(|| "all addresses".to_owned(), |address| address.to_string());
-            problems.push(format!("the site is also served at {place}, until DNS caches have expired"));
+            problems.push(format!("it is also served at {place}, until DNS caches have expired"));
         }
         if let Err(status) = result {
             tracing::debug!(error = status.message(), "could not check the references of a load balancer");

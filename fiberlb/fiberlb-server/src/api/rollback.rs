@@ -120,7 +120,7 @@ fn bind_outcome(nodes: &NodeRecords, listener: Uuid, version: Version) -> BindOu
             .find(|remark| remark.ids.contains(&listener))
             .map(|remark| format!("{} ({name})", remark.message))
     };
-    let up_to_date = nodes.iter().filter(|(_, node)| node.version >= version);
+    let up_to_date = nodes.iter().filter(|(_, node)| node.version >= version && !node.awaits_forwards);
     match up_to_date.map(bind_error).collect::<Option<Vec<_>>>() {
         Some(errors) if errors.len() < nodes.len() => BindOutcome::Pending,
         Some(errors) if !errors.is_empty() => BindOutcome::Unbindable(errors.join("; ")),

@@ -25,13 +25,13 @@ use crate::{
     status::Finding,
 };
 
-fn site(record: SiteRecord) -> v1::Site {
+fn site(record: SiteRecord, previous_addresses: &[Option<IpAddr>]) -> v1::Site {
     let address_text =
         |address: &Option<IpAddr>| address.map(|address| address.to_string()).unwrap_or_default();
     v1::Site {
         settings: record.settings.as_ref().map(v1::SiteSettings::from),
         redirect_prefix: record.redirect_prefix().unwrap_or_default().to_owned(),
-        previous_addresses: record.previous_addresses.iter().map(address_text).collect(),
+        previous_addresses: previous_addresses.iter().map(address_text).collect(),
         policies: record.policies.into_iter().map(|policy| policy.name).collect(),
         host_names: record.host_names,
         certificate_id: record.certificate.map(|id| id.to_string()).unwrap_or_default(),
@@ -53,7 +53,7 @@ pub(super) fn balancer(stored: Stored<BalancerRecord>, project_name: String) -> 
         vip_address,
         vip_subnet_id: record.vip.map(|vip| vip.subnet.to_string()).unwrap_or_default(),
         dns_name: record.dns_name,
-        site: record.site.map(site),
+        site: record.site.map(|stored| site(stored, &record.previous_addresses)),
         warnings: Vec::new(),
         version: version.0,
         created_unix_ms: saturating_i64(record.stamp.created_unix_ms),

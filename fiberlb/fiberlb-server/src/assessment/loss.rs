@@ -14,6 +14,7 @@ use crate::{
         addresses::{Announcement, FloatingAddress},
         records::{CheckRecord, ListenerProtocol, ListenerRecord, MemberRecord, NodeRecord},
     },
+    placement,
     plan::Plan,
     status::NodeRecords,
 };
@@ -169,19 +170,19 @@ impl<'a> Predictor<'a> {
             return (holders, (is_anycast && loses_holder).then_some(effect));
         }
         let mut absent = self.loss.nodes.iter().filter(|node| node.is_absent);
-        if !loses_holder
-            && !absent.any(|node| floating.nodes.contains(&node.name) || floating.is_shared_by(&node.name))
-        {
+        if !loses_holder && !absent.any(|node| floating.includes(&node.name)) {
             return (Vec::new(), None);
         }
-        let can_take = |name: &str| {
-            self.survivors.get(name).is_some_and(|node| !node.failed_interfaces.contains(&floating.interface))
-        };
-        if !is_anycast && let Some(name) = successor(floating, can_take) {
+        let survivors = self.survivors.iter().map(|(name, node)| (*name, *node));
+        let placement = placement::Placement::new(address, floating, survivors);
+        if !is_anycast && let Some(name) = successor(address, floating, placement.capable.iter().copied()) {
             let effect = Effect::new(Outcome::FailingOver, format!("{address} moves to {name}"));
             return (vec![self.survivors[name]], Some(effect));
         }
-        let reason = format!("no remaining node of its address pool can announce {address}");
+        let mut reason = format!("no remaining node of its address pool can announce {address}");
+        if placement.has_reasons() {
+            reason = format!("{reason}: {}; {}", placement.reasons(), placement.fix());
+        }
         (Vec::new(), Some(Effect::new(Outcome::Unavailable, reason)))
     }
 

@@ -1,9 +1,10 @@
-//! The problems `site-down` and `site-port`: a listener that no node serves, a pool without a healthy member, and a
-//! port that only some nodes can bind. Pure.
+//! The problems `site-down`, `site-port` and `address-pool`: a listener that no node serves, a pool without a healthy
+//! member, a port that only some nodes can bind, and addresses that cannot fail over. Pure.
 
 use std::collections::BTreeSet;
 
 use photon_checks::ResourceProblem;
+use photon_projects::DEFAULT_PROJECT;
 
 use super::site::{ServedPool, Site, member_reference};
 use crate::{
@@ -11,6 +12,8 @@ use crate::{
         handling::ActionRecord,
         records::{ListenerRecord, NodeRecord},
     },
+    placement::Placement,
+    plan::Plan,
     status::NodeRecords,
 };
 
@@ -61,9 +64,27 @@ pub(super) fn port_problem(site: &Site<'_>, nodes: &NodeRecords) -> Option<Resou
     is_affected.then(|| site.problem("site-port", messages.join("; "), "free the port on that node"))
 }
 
+/// Lists the address pools in use that at most one node can hold. Only an operator can fix them.
+pub(super) fn address_pool_problems(plan: &Plan, nodes: &NodeRecords) -> Vec<ResourceProblem> {
+    let mut problems = Vec::new();
+    for (name, pool) in &plan.source.address_pools.pools {
+        let placement = Placement::of_pool(name, pool, nodes);
+        if placement.lacks_failover(pool) && plan.addresses.keys().any(|address| pool.contains(*address)) {
+            problems.push(ResourceProblem::new(
+                "address-pool",
+                DEFAULT_PROJECT,
+                name,
+                placement.shortage(),
+                placement.fix(),
+            ));
+        }
+    }
+    problems
+}
+
 fn outages(site: &Site<'_>, nodes: &NodeRecords, now_unix_ms: u64) -> Vec<Outage> {
     let hosts: Vec<&NodeRecord> = nodes.values().filter(|node| site.is_hosted_by(node)).collect();
-    let Some(first_host) = hosts.first() else { return Vec::from_iter(vacant_address(site)) };
+    let Some(first_host) = hosts.first() else { return Vec::from_iter(vacant_address(site, nodes)) };
     let mut outages = Vec::new();
     for &(id, listener) in &site.listeners {
         let servers: Vec<_> =
@@ -88,14 +109,15 @@ fn outages(site: &Site<'_>, nodes: &NodeRecords, now_unix_ms: u64) -> Vec<Outage
     outages
 }
 
-fn vacant_address(site: &Site<'_>) -> Option<Outage> {
+fn vacant_address(site: &Site<'_>, nodes: &NodeRecords) -> Option<Outage> {
     let address = site.address()?;
     let causes = match site.plan.addresses.get(&address) {
         Some(floating) => floating.nodes.iter().map(|node| format!("node/{node}")).collect(),
         None => vec![format!("node/{address}")],
     };
+    let reason = Placement::explain_vacancy(site.plan, address, nodes).map(|reason| format!(": {reason}"));
     Some(Outage {
-        message: format!("no running node has the address {address}"),
+        message: format!("no running node has the address {address}{}", reason.unwrap_or_default()),
         advice: "start a node that may have the address, and check its interface",
         causes,
     })

@@ -3,12 +3,13 @@
 use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
-use nix::{ifaddrs::getifaddrs, sys::socket::SockaddrStorage};
+use nix::ifaddrs::getifaddrs;
 use photon_checks::PublicPort;
 use photon_projects::DEFAULT_PROJECT;
 
 use super::label;
 use crate::{
+    interfaces::to_ip,
     metadata::records::{ListenerProtocol, NodeRecord},
     plan::Plan,
 };
@@ -47,9 +48,4 @@ fn public_port(plan: &Plan, node: &NodeRecord, address: SocketAddr) -> Option<Pu
 pub(super) fn network_of(address: IpAddr) -> Option<IpNet> {
     let entry = getifaddrs().ok()?.find(|entry| entry.address.and_then(to_ip) == Some(address))?;
     IpNet::with_netmask(address, to_ip(entry.netmask?)?).ok()
-}
-
-fn to_ip(address: SockaddrStorage) -> Option<IpAddr> {
-    let ipv4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
-    ipv4.or_else(|| address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))
 }

@@ -11,13 +11,13 @@ use super::*;
 use crate::{
     certificates::{Vault, examples as certificate_examples},
     desired_state::{DesiredPool, DesiredState},
+    interfaces::Interfaces,
     metadata::{
         acme::AcmeRecord,
         addresses::{AddressPool, Announcement, RouterRecord},
         networks::GuestRecord,
         records::{
-            CertificateRecord, ListenerProtocol, ListenerTlsRecord, MemberRecord, NodeRecord, Stamp,
-            StatusMessage,
+            CertificateRecord, ListenerProtocol, ListenerTlsRecord, MemberRecord, NodeRecord, StatusMessage,
         },
         tls::ClientTlsRecord,
     },
@@ -79,12 +79,10 @@ impl Fixture {
     fn add_vip(&mut self, announcement: Announcement, holders: &[&str]) {
         let address = "10.0.0.100".parse().unwrap();
         let pool = AddressPool {
-            first: address,
-            last: address,
             interface: "eth0".to_owned(),
             machines: vec!["a".to_owned(), "b".to_owned()],
             announcement,
-            stamp: Stamp::default(),
+            ..AddressPool::new(address, address)
         };
         self.state.address_pools.pools.insert("lan".to_owned(), pool);
         self.state.balancers[&SITE].address = Some(address);
@@ -161,6 +159,26 @@ fn vip_needs_a_working_successor() {
         fault(&mut cloud);
         assert_eq!(cloud.without(&["a"]), Some((Unavailable, false)));
     }
+}
+
+#[test]
+fn pool_without_a_second_node_is_a_problem_unless_chosen() {
+    let mut cloud = Fixture::new();
+    cloud.add_member("192.0.2.1:80");
+    cloud.add_vip(Announcement::Arp, &["a"]);
+    cloud.node("b").interfaces = Interfaces::example(&[("enp3s0", "10.0.0.0/24")]);
+    let problem = cloud.problems(NOW_UNIX_MS).remove(0);
+    assert!(problem.message.contains("node b has no interface eth0"), "{problem:?}");
+    assert!(cloud.impacts(&["a"])[0].reason.contains("update lan --auto-interface"));
+
+    cloud.state.address_pools.pools.get_mut("lan").unwrap().interface.clear();
+    assert_eq!(cloud.kinds(NOW_UNIX_MS), [""; 0]);
+    assert_eq!(cloud.without(&["a"]), Some((FailingOver, false)));
+
+    cloud.state.address_pools.pools.get_mut("lan").unwrap().machines.truncate(1);
+    assert_eq!(cloud.kinds(NOW_UNIX_MS), ["address-pool"]);
+    cloud.state.address_pools.pools.get_mut("lan").unwrap().are_nodes_chosen = true;
+    assert_eq!(cloud.kinds(NOW_UNIX_MS), [""; 0]);
 }
 
 #[test]

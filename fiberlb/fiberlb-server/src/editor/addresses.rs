@@ -9,7 +9,7 @@ use metadata_store::{MetadataStore as _, StoreError, Version};
 use photon_records::{Change, read};
 use uuid::Uuid;
 
-use super::{EditError, Editor, transaction::Transaction};
+use super::{EditError, Editor, ranges::ChangeAddressPool, transaction::Transaction};
 use crate::{
     metadata::{
         ServiceStore,
@@ -31,6 +31,12 @@ pub(crate) enum AddressError {
     Taken(IpAddr),
     #[error("address pool {0} has no address left")]
     Exhausted(String),
+    #[error(
+        "the range lacks {missing} of the free addresses that the load balancers of address pool {pool} need"
+    )]
+    TooSmall { pool: String, missing: usize },
+    #[error("vip_address: {0} has left the range of its address pool")]
+    Retired(IpAddr),
     #[error("could not find a free internal address for the load balancer; try again")]
     NoFreeAlias,
     #[error("address pool {0} already exists")]
@@ -56,8 +62,8 @@ impl Transaction<'_, '_> {
         if requested.is_none() && pool.is_empty() {
             return Ok(None);
         }
-        let (version, pools): (_, AddressPools) =
-            self.records.read(keys::ADDRESS_POOLS).await?.unwrap_or_default();
+        let pools = self.address_pools().await?;
+        self.store_address_pools(&pools)?;
         let (name, address) = match requested {
             Some(_) if !pool.is_empty() => {
                 return Err(InvalidField::new(
@@ -68,13 +74,9 @@ impl Transaction<'_, '_> {
                 .into());
             }
             Some(address) => match pools.containing(address) {
-                None => {
-                    // Rewrite the record so that a concurrent pool creation conflicts, and scans again for
-                    // addresses in use.
-                    self.records.replace(keys::ADDRESS_POOLS.to_owned(), version, &pools)?;
-                    return Ok(requested);
-                }
-                Some((name, _)) => {
+                None => return Ok(requested),
+                Some(_) if pools.is_retired(address) => return Err(AddressError::Retired(address).into()),
+                Some((name, range)) => {
                     let key = keys::address(name, address);
                     if let Some((version, mut record)) = self.records.read::<AddressRecord>(&key).await? {
                         if !can_share {
@@ -84,6 +86,9 @@ impl Transaction<'_, '_> {
                         self.records.replace(key, version, &record)?;
                         return Ok(requested);
                     }
+                    if range.moves().any(|(_, new)| new == address) {
+                        return Err(AddressError::Taken(address).into());
+                    }
                     (name, address)
                 }
             },
@@ -92,7 +97,6 @@ impl Transaction<'_, '_> {
                 (pool, first_free_address(self.records.store(), pool, range).await?)
             }
         };
-        self.records.require_unchanged(keys::ADDRESS_POOLS.to_owned(), version);
         Box::pin(self.check_address_budget(&pools, address)).await?;
         self.records.create(keys::address(name, address), &AddressRecord::new(self.project, balancer))?;
         Ok(Some(address))
@@ -100,20 +104,42 @@ impl Transaction<'_, '_> {
 
     /// Releases an address that a load balancer no longer uses.
     pub(super) async fn release_address(&mut self, balancer: Uuid, address: IpAddr) -> Result<(), EditError> {
-        let (version, pools) = address_pools(self.records.store()).await?;
-        // Conflict with a concurrent pool creation, which would reserve the address for this load balancer.
-        if !self.records.has_version_check(keys::ADDRESS_POOLS) {
-            self.records.require_unchanged(keys::ADDRESS_POOLS.to_owned(), version);
-        }
-        let Some((name, _)) = pools.containing(address) else { return Ok(()) };
+        let mut pools = self.address_pools().await?;
+        let Some((name, pool)) = pools.pools.iter_mut().find(|(_, pool)| pool.contains(address)) else {
+            return Ok(());
+        };
         let key = keys::address(name, address);
         let stored: Option<(Version, AddressRecord)> = self.records.read(&key).await?;
         let Some((version, record)) = stored else { return Ok(()) };
-        match record.without(balancer) {
-            Some(remaining) => self.records.replace(key, version, &remaining)?,
-            None => self.records.delete(key, version),
+        if let Some(remaining) = record.without(balancer) {
+            self.records.replace(key, version, &remaining)?;
+        } else {
+            self.records.delete(key, version);
+            if pool.retired.remove(&address).is_some() {
+                pools.public.remove(&address.to_string());
+            }
         }
-        Ok(())
+        self.store_address_pools(&pools)
+    }
+
+    /// Reads the address pools, including the writes staged so far. The commit fails if they change.
+    pub(super) async fn address_pools(&mut self) -> Result<AddressPools, EditError> {
+        if let Some(pools) = self.records.written(keys::ADDRESS_POOLS)? {
+            return Ok(pools);
+        }
+        let (version, pools) = self.records.read(keys::ADDRESS_POOLS).await?.unwrap_or_default();
+        self.records.require_unchanged(keys::ADDRESS_POOLS.to_owned(), version);
+        self.pools_version = version;
+        Ok(pools)
+    }
+
+    /// Writes the result of [`Self::address_pools`]. Even without a change, that makes a concurrent change of a
+    /// pool conflict, and scan again for the addresses in use.
+    pub(super) fn store_address_pools(&mut self, pools: &AddressPools) -> Result<(), EditError> {
+        if self.records.writes(keys::ADDRESS_POOLS) {
+            return Ok(self.records.amend(keys::ADDRESS_POOLS, pools)?);
+        }
+        Ok(self.records.replace(keys::ADDRESS_POOLS.to_owned(), self.pools_version, pools)?)
     }
 }
 
@@ -127,7 +153,7 @@ async fn first_free_address(
     pool: &AddressPool,
 ) -> Result<IpAddr, EditError> {
     let prefix = keys::addresses(name);
-    let mut taken = BTreeSet::new();
+    let mut taken: BTreeSet<IpAddr> = pool.moves().map(|(_, new)| new).collect();
     let mut records = store.stream_under(&prefix);
     while let Some(record) = records.try_next().await? {
         taken.extend(record.key[prefix.len()..].parse::<IpAddr>().ok());
@@ -136,11 +162,17 @@ async fn first_free_address(
     free_address.ok_or_else(|| AddressError::Exhausted(name.to_owned()).into())
 }
 
-/// Reserves addresses of a new pool for the load balancers that already use them. The commit fails if one of
-/// those load balancers changes.
-async fn adopt_existing_addresses(
+pub(super) fn ensure_no_overlap(pools: &AddressPools, pool: &AddressPool) -> Result<(), AddressError> {
+    let other = pools.pools.iter().find(|(_, other)| other.overlaps(pool));
+    other.map_or(Ok(()), |(name, _)| Err(AddressError::Overlaps(name.clone())))
+}
+
+/// Reserves the addresses that a pool gains for the load balancers that already use them. The commit fails if
+/// one of those load balancers changes.
+pub(super) async fn adopt_existing_addresses(
     name: &str,
     pool: &AddressPool,
+    is_added: impl Fn(IpAddr) -> bool,
     records: &mut photon_records::Transaction<'_>,
 ) -> Result<(), EditError> {
     let prefix = keys::all(Kind::Balancer, None);
@@ -148,7 +180,7 @@ async fn adopt_existing_addresses(
     let mut adopted = BTreeMap::<IpAddr, AddressRecord>::new();
     let mut stream = records.store().stream_under(&prefix);
     while let Some(stored) = stream.try_next().await? {
-        let address = stored.decode::<BalancerRecord>()?.address.filter(|address| pool.contains(*address));
+        let address = stored.decode::<BalancerRecord>()?.address.filter(|address| is_added(*address));
         let Some((address, id)) = address.zip(keys::id_of(&stored.key)) else { continue };
         let project = keys::project_of(&stored.key).to_owned();
         let record = AddressRecord::new(&project, id);
@@ -185,7 +217,9 @@ impl Precondition<'_> {
     async fn enforce(self, records: &mut photon_records::Transaction<'_>) -> Result<(), EditError> {
         match self {
             Self::Unconditional => {}
-            Self::New(name, pool) => adopt_existing_addresses(name, pool, records).await?,
+            Self::New(name, pool) => {
+                adopt_existing_addresses(name, pool, |address| pool.contains(address), records).await?
+            }
             Self::Unused(name) => {
                 let prefix = keys::addresses(name);
                 if let Some(user) = records.store().scan(&prefix, 1, None).await?.records.first() {
@@ -233,9 +267,7 @@ impl Editor {
             if pools.pools.contains_key(name) {
                 return Err(AddressError::Exists(quoted(name)));
             }
-            if let Some((other, _)) = pools.pools.iter().find(|(_, other)| other.overlaps(pool)) {
-                return Err(AddressError::Overlaps(other.clone()));
-            }
+            ensure_no_overlap(pools, pool)?;
             pools.pools.insert(name.to_owned(), pool.clone());
             Ok(())
         };
@@ -246,21 +278,13 @@ impl Editor {
         .await
     }
 
-    /// Changes an address pool.
+    /// Changes an address pool. After a change of the range, its load balancers have yet to move.
     pub(crate) async fn change_address_pool(
         &self,
         name: &str,
-        change: impl Fn(&mut AddressPool) + Sync,
-    ) -> Result<Version, EditError> {
-        let change = |pools: &mut AddressPools| {
-            let pool = pools.pools.get_mut(name);
-            pool.map(&change).ok_or_else(|| AddressError::NoPool(quoted(name)))
-        };
-        self.edit_address_pools(EditAddressPools {
-            change: &change,
-            precondition: Precondition::Unconditional,
-        })
-        .await
+        change: impl Fn(&mut AddressPool) -> Result<(), EditError> + Sync,
+    ) -> Result<(AddressPool, Version), EditError> {
+        Box::pin(self.runner.edit(keys::ADDRESS_POOLS, &ChangeAddressPool { name, change: &change })).await
     }
 
     /// Deletes an address pool, unless one of its addresses is allocated.
@@ -307,7 +331,7 @@ mod tests {
     use super::*;
     use crate::{
         editor::{Author, CreateBalancer, DeleteBalancer},
-        metadata::{NAMESPACE, addresses::Announcement, records::Stamp},
+        metadata::NAMESPACE,
     };
 
     const TIMEOUT: Duration = Duration::from_secs(20);
@@ -322,14 +346,7 @@ mod tests {
         let pool_editor = Editor::new(store.clone(), Vec::new());
         let ada = Author { name: "ada".to_owned(), is_operator: true };
         let address: IpAddr = "10.0.0.200".parse().unwrap();
-        let pool = AddressPool {
-            first: address,
-            last: address,
-            interface: "eth0".to_owned(),
-            machines: Vec::new(),
-            announcement: Announcement::Arp,
-            stamp: Stamp::default(),
-        };
+        let pool = AddressPool { interface: "eth0".to_owned(), ..AddressPool::new(address, address) };
         let spec = LoadBalancerSpec { vip_address: Some(address.to_string()), ..LoadBalancerSpec::default() };
         let create = CreateBalancer { spec: &spec };
         let key = keys::address("office", address);

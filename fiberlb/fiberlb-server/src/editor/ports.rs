@@ -87,7 +87,8 @@ impl Transaction<'_, '_> {
         if before.handling.host_names.is_empty() == after.handling.host_names.is_empty() {
             return Ok(());
         }
-        let (_, balancer) = self.object::<BalancerRecord>(Kind::Balancer, after.balancer).await?;
+        let (version, balancer) = self.object::<BalancerRecord>(Kind::Balancer, after.balancer).await?;
+        self.records.require_unchanged(keys::object(Kind::Balancer, self.project, after.balancer), version);
         self.take_port(balancer.address, after, id).await?;
         self.records.delete_unchecked(self.port_key(balancer.address, before, id));
         Ok(())

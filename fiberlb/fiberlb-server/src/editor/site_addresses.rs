@@ -9,8 +9,8 @@ use fiberlb_proto::v1::SiteDefinition;
 use uuid::Uuid;
 
 use super::{
-    Change, EditError,
-    sites::{Listeners, SiteDraft, precondition},
+    AddressError, Change, EditError,
+    sites::{Listeners, precondition},
     transaction::Transaction,
 };
 use crate::metadata::{
@@ -26,7 +26,7 @@ impl Transaction<'_, '_> {
         &mut self,
         id: Uuid,
         record: &mut BalancerRecord,
-        draft: &mut SiteDraft,
+        listeners: &Listeners,
         definition: &SiteDefinition,
     ) -> Result<(), EditError> {
         let pool = definition.address_pool.as_str();
@@ -39,17 +39,20 @@ impl Transaction<'_, '_> {
         let held = match requested {
             None if !pool.is_empty() => record.bound_addresses().find(is_in_pool).map(Some),
             _ if requested == record.client_address() => return Ok(()),
-            _ => record.previous_addresses().contains(&requested).then_some(requested),
+            _ => record.previous_addresses.contains(&requested).then_some(requested),
         };
         if held == Some(record.address) {
             return Ok(());
         }
-        self.ensure_movable(id, record, &draft.listeners).await?;
+        if let Some(address) = held.flatten().filter(|address| pools.is_retired(*address)) {
+            return Err(AddressError::Retired(address).into());
+        }
+        self.ensure_movable(id, record, listeners).await?;
         let address = match held {
             Some(address) => address,
             None => self.reserve_address(id, requested, pool, true).await?,
         };
-        let previous = &mut draft.after.previous_addresses;
+        let previous = &mut record.previous_addresses;
         previous.retain(|other| *other != address);
         previous.push(record.address);
         if previous.len() > PREVIOUS_ADDRESSES_MAX {
@@ -57,7 +60,7 @@ impl Transaction<'_, '_> {
                 "the site still serves {PREVIOUS_ADDRESSES_MAX} previous addresses; try again later"
             )));
         }
-        self.move_ports(id, &draft.listeners, record.address, address).await?;
+        self.move_ports(id, listeners, record.address, address).await?;
         record.address = address;
         Ok(())
     }
@@ -92,7 +95,7 @@ impl Transaction<'_, '_> {
         }
     }
 
-    async fn move_ports(
+    pub(super) async fn move_ports(
         &mut self,
         balancer: Uuid,
         listeners: &Listeners,
@@ -121,23 +124,25 @@ impl Change for RevertAddress {
     const IS_MAINTENANCE: bool = true;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        let Some((mut balancer, mut site)) = transaction.site(self.id).await? else { return Ok(()) };
-        let previous = site.previous_addresses.pop().filter(|_| balancer.record.address == self.failed);
+        let (version, mut record): (_, BalancerRecord) = transaction.object(Kind::Balancer, self.id).await?;
+        let previous = record.previous_addresses.pop().filter(|_| record.address == self.failed);
         let Some(previous) = previous else { return Ok(()) };
         let listeners = transaction.web_listeners(self.id).await?;
         transaction.move_ports(self.id, &listeners, self.failed, previous).await?;
         if let Some(failed) = self.failed {
             transaction.release_address(self.id, failed).await?;
         }
-        balancer.record.address = previous;
-        transaction.store_site(balancer, site)
+        record.address = previous;
+        transaction.store_balancer(self.id, version, record)
     }
 }
 
-/// Stops serving a site's previous addresses, unless it has moved again.
+/// Stops serving previous addresses of a load balancer, unless it has moved again.
 #[derive(Debug)]
 pub(crate) struct ReleaseAddresses<'a> {
     pub(crate) id: Uuid,
+    /// The address to which it has moved.
+    pub(crate) address: Option<IpAddr>,
     pub(crate) previous: &'a [Option<IpAddr>],
 }
 
@@ -146,14 +151,15 @@ impl Change for ReleaseAddresses<'_> {
     const IS_MAINTENANCE: bool = true;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        let stored = transaction.site(self.id).await?;
-        let Some((balancer, mut site)) = stored.filter(|(_, site)| site.previous_addresses == self.previous)
-        else {
+        let (version, mut record): (_, BalancerRecord) = transaction.object(Kind::Balancer, self.id).await?;
+        let released: Vec<_> =
+            record.previous_addresses.extract_if(.., |old| self.previous.contains(old)).collect();
+        if record.address != self.address || released.is_empty() {
             return Ok(());
-        };
-        for address in site.previous_addresses.drain(..).flatten() {
+        }
+        for address in released.into_iter().flatten() {
             transaction.release_address(self.id, address).await?;
         }
-        transaction.store_site(balancer, site)
+        transaction.store_balancer(self.id, version, record)
     }
 }

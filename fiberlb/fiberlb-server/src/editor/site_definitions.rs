@@ -97,7 +97,7 @@ impl Transaction<'_, '_> {
         if definition.https_only() {
             self.close_http_port(record, draft).await?;
         }
-        Box::pin(self.move_site(id, record, draft, definition)).await?;
+        Box::pin(self.move_site(id, record, &draft.listeners, definition)).await?;
         let has_http_port = draft.listeners.iter().any(|listener| listener.record.port == HTTP_PORT);
         if definition.https_only == Some(false) && !has_http_port {
             let spec = spec::site::http_listener(&record.name, String::new());

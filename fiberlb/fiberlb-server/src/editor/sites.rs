@@ -31,7 +31,7 @@ use crate::{
 
 const DNS_NAMES_MAX: usize = 100;
 
-/// A load balancer's HTTP and HTTPS listeners.
+/// Listeners of one load balancer.
 pub(super) type Listeners = Vec<Stored<ListenerRecord>>;
 
 /// A change of a site that has not been written to its listeners yet.
@@ -187,16 +187,21 @@ impl Transaction<'_, '_> {
         Box::pin(self.add_listener(frontend, &spec, Some(site))).await
     }
 
-    /// Reads a load balancer's listeners. The commit fails if one is added or removed meanwhile.
+    /// Reads a load balancer's HTTP and HTTPS listeners.
     pub(super) async fn web_listeners(&mut self, balancer: Uuid) -> Result<Listeners, EditError> {
+        let mut listeners = self.all_listeners(balancer).await?;
+        listeners.retain(|listener| listener.record.protocol.has_requests());
+        Ok(listeners)
+    }
+
+    /// Reads a load balancer's listeners. The commit fails if one is added or removed meanwhile.
+    pub(super) async fn all_listeners(&mut self, balancer: Uuid) -> Result<Listeners, EditError> {
         self.guards_usage = true;
         let [ids, _] = self.dependents(Kind::Balancer, balancer, [Kind::Listener, Kind::Pool]).await?;
         let mut listeners = Listeners::new();
         for id in ids {
             let key = keys::object(Kind::Listener, self.project, id);
-            if let Some((version, record)) = self.records.read::<ListenerRecord>(&key).await?
-                && record.protocol.has_requests()
-            {
+            if let Some((version, record)) = self.records.read::<ListenerRecord>(&key).await? {
                 listeners.push(Stored { project: self.project.to_owned(), id, version, record });
             }
         }
@@ -327,10 +332,21 @@ impl Transaction<'_, '_> {
         balancer: Stored<BalancerRecord>,
         site: SiteRecord,
     ) -> Result<(), EditError> {
-        let stamp = self.restamp(&balancer.record.stamp);
-        let record = BalancerRecord { site: Some(site), stamp, ..balancer.record };
-        let key = keys::object(Kind::Balancer, self.project, balancer.id);
-        Ok(self.records.replace(key, balancer.version, &record)?)
+        self.store_balancer(
+            balancer.id,
+            balancer.version,
+            BalancerRecord { site: Some(site), ..balancer.record },
+        )
+    }
+
+    pub(super) fn store_balancer(
+        &mut self,
+        id: Uuid,
+        version: Version,
+        mut record: BalancerRecord,
+    ) -> Result<(), EditError> {
+        record.stamp = self.restamp(&record.stamp);
+        Ok(self.records.replace(keys::object(Kind::Balancer, self.project, id), version, &record)?)
     }
 
     /// Gives a listener's new names or certificate to its site, and the settings that all listeners now have.

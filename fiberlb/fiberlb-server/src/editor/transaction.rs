@@ -44,6 +44,8 @@ pub(crate) struct Transaction<'a, 's> {
     pub(super) orders: Vec<Vec<String>>,
     /// The updated budgets and their stored version, if this change modifies them.
     pub(super) staged_budgets: Option<(Version, BudgetsRecord)>,
+    /// The version at which the address pools were read.
+    pub(super) pools_version: Version,
     author: &'a Author,
     /// True for changes made through Octavia's API.
     pub(super) allows_duplicate_names: bool,
@@ -105,6 +107,7 @@ impl<'a, 's> Transaction<'a, 's> {
             name_users: Vec::new(),
             orders: Vec::new(),
             staged_budgets: None,
+            pools_version: Version::ABSENT,
             new_members: Vec::new(),
             attached_pools: Vec::new(),
             usage: stored_usage.1.clone(),

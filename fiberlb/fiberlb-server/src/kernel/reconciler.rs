@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    mem,
+    fs, mem,
     net::IpAddr,
     path::PathBuf,
     sync::Arc,
@@ -11,7 +11,8 @@ use std::{
 
 use fiberlb_balance::Member;
 use fiberlb_xdp::{
-    Error, Interface, Kernel, MEMBERS_MAX, SERVICES_MAX, Service, ServiceCounters, ServiceMember, interfaces,
+    Activity, Error, Interface, Kernel, MEMBERS_MAX, SERVICES_MAX, Service, ServiceCounters, ServiceMember,
+    interfaces,
 };
 use metadata_store::Version;
 use photon_runtime::errors::chain;
@@ -19,6 +20,7 @@ use uuid::Uuid;
 
 use super::{next_hops::NextHops, service::service, verdicts::Verdicts};
 use crate::{
+    interfaces::Interfaces,
     metadata::{addresses::Announcement, records::KernelPath},
     plan::{Plan, Pool, Target},
     reports::Reports,
@@ -29,6 +31,8 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay after a failure. It is long because loading the program takes about 100 ms.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// How often an unused program is checked for remaining flows.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The pseudo worker index under which the kernel's counters appear on the scoreboard.
 const KERNEL_WORKER_INDEX: usize = usize::MAX;
 
@@ -54,6 +58,7 @@ pub(super) struct KernelReconciler {
     attached: Vec<Interface>,
     /// When counters and interfaces are next read.
     next_poll_at: Instant,
+    next_idle_check_at: Instant,
 }
 
 /// A listener whose packets the kernel balances.
@@ -61,7 +66,7 @@ pub(super) struct KernelReconciler {
 struct KernelListener {
     service: Service,
     pool: Arc<Pool>,
-    /// The interface on which a floating address is assigned, or may be after a failover.
+    /// The interface that the pool of a floating address names. Empty if it selects by subnet.
     interface: Option<String>,
     /// Whether the table was built for the backup members, and the Maglev table itself.
     maglev: (bool, Arc<[u16]>),
@@ -90,6 +95,7 @@ impl KernelReconciler {
             interfaces: Vec::new(),
             attached: Vec::new(),
             next_poll_at: Instant::now(),
+            next_idle_check_at: Instant::now(),
         }
     }
 
@@ -116,17 +122,29 @@ impl KernelReconciler {
             fallbacks.extend(self.services.keys().map(|id| (*id, reason.clone())));
         }
         self.report_fallbacks(fallbacks);
-        !self.services.is_empty()
+        !self.services.is_empty() || self.kernel.is_some()
     }
 
     /// Removes all services, so that new clients take the userspace path, whose sockets close with the
-    /// process. Existing connections continue.
+    /// process. The program stays only if that keeps established connections alive through a restart.
     pub(super) fn shut_down(mut self) {
         if let Some(kernel) = &mut self.kernel
-            && let Err(error) = kernel.retain(&[])
+            && let Err(error) = kernel.retain(&[]).and_then(|()| self.unload_unless(Activity::Connected))
         {
             tracing::warn!(error = %chain(&error), "could not detach the kernel data path from new clients");
         }
+    }
+
+    /// Removes the program and its pins, unless a flow has at least this activity.
+    fn unload_unless(&mut self, activity: Activity) -> Result<(), Error> {
+        let is_needed = self.kernel.as_ref().map_or(Ok(true), |kernel| kernel.has_activity(activity))?;
+        let Some(kernel) = self.kernel.take_if(|_| !is_needed) else { return Ok(()) };
+        self.attached.clear();
+        kernel.unload()?;
+        // This fails while another node on this host has pins, or if the service manager owns the directory.
+        drop(self.pin_dir.parent().map(fs::remove_dir));
+        tracing::info!("unloaded the kernel data path");
+        Ok(())
     }
 
     fn apply_plan(&mut self, plan: &Arc<Plan>) {
@@ -134,7 +152,8 @@ impl KernelReconciler {
         self.ineligible.clear();
         let mut member_count = 0;
         for (address, listener) in plan.listeners.iter().chain(&plan.udp_listeners) {
-            if listener.kernel_path.is_none() {
+            // The proxy serves the last clients of a previous address.
+            if listener.kernel_path.is_none() || listener.previous_addresses.contains(address) {
                 continue;
             }
             let floating = plan.addresses.get(&address.ip());
@@ -189,7 +208,13 @@ impl KernelReconciler {
         if !is_poll_due {
             return Ok(());
         }
-        let required = interfaces_to_attach(&self.interfaces, &self.services, &members, &self.next_hops);
+        let required = interfaces_to_attach(
+            &self.interfaces,
+            &self.reports.interfaces(),
+            &self.services,
+            &members,
+            &self.next_hops,
+        );
         // With no services left, stay attached so that the remaining connections continue.
         if !services.is_empty() && required != self.attached {
             let mode = kernel.attach(&required)?;
@@ -205,6 +230,10 @@ impl KernelReconciler {
                 counters.received_bytes.add(totals.received_bytes.wrapping_sub(previous.received_bytes));
                 counters.sent_bytes.add(totals.sent_bytes.wrapping_sub(previous.sent_bytes));
             }
+        }
+        if services.is_empty() && self.next_idle_check_at <= Instant::now() {
+            self.next_idle_check_at = Instant::now() + IDLE_CHECK_INTERVAL;
+            self.unload_unless(Activity::Transient)?;
         }
         Ok(())
     }
@@ -258,6 +287,7 @@ fn kernel_members(pool: &Pool, next_hops: &NextHops) -> Vec<ServiceMember> {
 /// Returns the interfaces through which clients and members are reached.
 fn interfaces_to_attach(
     interfaces: &[Interface],
+    subnets: &Interfaces,
     services: &BTreeMap<Uuid, KernelListener>,
     members: &BTreeSet<IpAddr>,
     next_hops: &NextHops,
@@ -265,8 +295,9 @@ fn interfaces_to_attach(
     let member_interfaces: BTreeSet<u32> =
         members.iter().filter_map(|member| next_hops.get(*member)).map(|hop| hop.interface).collect();
     let has_address = |interface: &Interface, entry: &KernelListener| {
-        interface.addresses.contains(&entry.service.at.ip())
-            || entry.interface.as_ref() == Some(&interface.name)
+        let address = entry.service.at.ip();
+        let selected = entry.interface.as_ref().and_then(|name| subnets.select(name, address).ok());
+        interface.addresses.contains(&address) || selected.is_some_and(|(name, _)| name == interface.name)
     };
     // Packets for an address on the loopback interface may arrive on any NIC.
     let has_no_interface =

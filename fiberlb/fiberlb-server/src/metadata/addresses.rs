@@ -1,9 +1,10 @@
 //! Records of address pools, whose addresses are held by one node at a time (ARP) or by all nodes (BGP). Does
 //! no I/O.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{collections::BTreeMap, net::IpAddr, ops::RangeInclusive};
 
 use metadata_store::Entity;
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -28,10 +29,17 @@ pub(crate) enum Announcement {
 pub(crate) struct AddressPool {
     pub(crate) first: IpAddr,
     pub(crate) last: IpAddr,
-    /// The interface name on each node. Empty for BGP.
+    /// The interface name on each node. Empty for BGP, or to select it by subnet.
     pub(crate) interface: String,
-    /// The nodes, in failover order. For BGP, an empty list means all nodes, including future ones.
+    /// The nodes, in failover order. An empty list means all nodes, including future ones.
     pub(crate) machines: Vec<String>,
+    /// An operator named the nodes. Otherwise a list has those that existed when it was written.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) are_nodes_chosen: bool,
+    /// The addresses outside the range that load balancers still have, each with the address reserved to replace
+    /// it. An entry ends with its allocation.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) retired: BTreeMap<IpAddr, Option<IpAddr>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) announcement: Announcement,
     pub(crate) stamp: Stamp,
@@ -85,8 +93,11 @@ impl Entity for AddressRecord {
 /// The interface and nodes to which a pool address may be assigned.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FloatingAddress {
+    /// The name of the address pool.
+    pub(crate) pool: String,
+    /// Empty to select the interface by subnet.
     pub(crate) interface: String,
-    /// With ARP, the first live node holds the address. With BGP, all of them do.
+    /// With ARP, the first live node holds the address. With BGP, all of them do. Empty means all nodes.
     pub(crate) nodes: Vec<String>,
     pub(crate) announcement: Announcement,
 }
@@ -101,20 +112,77 @@ pub(crate) struct RouterRecord {
 }
 
 impl FloatingAddress {
+    /// Whether the pool lets `node` hold the address.
+    pub(crate) fn includes(&self, node: &str) -> bool {
+        self.nodes.is_empty() || self.nodes.iter().any(|name| name == node)
+    }
+
     /// True if this is a BGP address that `node` holds together with the other nodes.
     pub(crate) fn is_shared_by(&self, node: &str) -> bool {
-        let is_selected = self.nodes.is_empty() || self.nodes.iter().any(|name| name == node);
-        self.announcement == Announcement::Bgp && is_selected
+        self.announcement == Announcement::Bgp && self.includes(node)
+    }
+
+    /// A node's place in the failover order, lowest first. Without a list, rendezvous hashing spreads the
+    /// addresses, so nodes need not agree on who exists. All releases must compute the same hash.
+    pub(crate) fn rank(&self, address: IpAddr, node: &str) -> u64 {
+        if self.nodes.is_empty() {
+            let hash = digest(&SHA256, format!("{address} {node}").as_bytes());
+            return hash.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes);
+        }
+        self.nodes.iter().position(|name| name == node).map_or(u64::MAX, |position| position as u64)
     }
 }
 
 impl AddressPool {
+    /// An ARP pool on all nodes, which select their interface by subnet.
+    pub(crate) fn new(first: IpAddr, last: IpAddr) -> Self {
+        Self {
+            first,
+            last,
+            interface: String::new(),
+            machines: Vec::new(),
+            are_nodes_chosen: false,
+            retired: BTreeMap::new(),
+            announcement: Announcement::Arp,
+            stamp: Stamp::default(),
+        }
+    }
+
+    pub(crate) fn range(&self) -> RangeInclusive<IpAddr> {
+        self.first..=self.last
+    }
+
+    /// Whether the address is in the range or retired.
     pub(crate) fn contains(&self, address: IpAddr) -> bool {
-        (self.first..=self.last).contains(&address)
+        self.range().contains(&address) || self.retired.contains_key(&address)
     }
 
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         self.first <= other.last && other.first <= self.last
+            || self.retired.keys().any(|address| other.contains(*address))
+            || other.retired.keys().any(|address| self.contains(*address))
+    }
+
+    /// The retired addresses that have a replacement, with it.
+    pub(crate) fn moves(&self) -> impl Iterator<Item = (IpAddr, IpAddr)> {
+        self.retired.iter().filter_map(|(old, new)| Some((*old, (*new)?)))
+    }
+
+    pub(crate) fn offset_of(&self, address: IpAddr) -> Option<u128> {
+        self.range().contains(&address).then(|| address_to_bits(address) - address_to_bits(self.first))
+    }
+
+    pub(crate) fn address_at(&self, offset: u128) -> Option<IpAddr> {
+        (offset <= self.span()).then(|| address_from_bits(self.first, address_to_bits(self.first) + offset))
+    }
+
+    /// Returns where one of the addresses of this pool, called `name`, may be assigned.
+    pub(crate) fn floating(&self, name: &str, address: IpAddr) -> FloatingAddress {
+        let (interface, nodes) = match self.announcement {
+            Announcement::Arp => (self.interface.clone(), self.failover_order(address)),
+            Announcement::Bgp => (LOOPBACK.to_owned(), self.machines.clone()),
+        };
+        FloatingAddress { pool: name.to_owned(), interface, nodes, announcement: self.announcement }
     }
 
     /// Returns the number of addresses minus one.
@@ -147,12 +215,17 @@ impl AddressPools {
 
     /// Returns where an address may be assigned, or `None` if it is in no pool and so not managed by FiberLB.
     pub(crate) fn floating(&self, address: IpAddr) -> Option<FloatingAddress> {
-        let (_, pool) = self.containing(address)?;
-        let (interface, nodes) = match pool.announcement {
-            Announcement::Arp => (pool.interface.clone(), pool.failover_order(address)),
-            Announcement::Bgp => (LOOPBACK.to_owned(), pool.machines.clone()),
-        };
-        Some(FloatingAddress { interface, nodes, announcement: pool.announcement })
+        self.containing(address).map(|(name, pool)| pool.floating(name, address))
+    }
+
+    /// Returns the pool of a retired address, and the address that replaces it.
+    pub(crate) fn destination(&self, address: IpAddr) -> Option<(&str, IpAddr)> {
+        let (name, pool) = self.containing(address)?;
+        Some((name, (*pool.retired.get(&address)?)?))
+    }
+
+    pub(crate) fn is_retired(&self, address: IpAddr) -> bool {
+        self.pools.values().any(|pool| pool.retired.contains_key(&address))
     }
 }
 
@@ -177,12 +250,9 @@ mod tests {
 
     fn pool(first: &str, last: &str) -> AddressPool {
         AddressPool {
-            first: first.parse().unwrap(),
-            last: last.parse().unwrap(),
             interface: "eth0".to_owned(),
             machines: ["a", "b", "c"].map(str::to_owned).to_vec(),
-            announcement: Announcement::Arp,
-            stamp: Stamp::default(),
+            ..AddressPool::new(first.parse().unwrap(), last.parse().unwrap())
         }
     }
 
@@ -207,6 +277,20 @@ mod tests {
         assert_eq!(order("10.0.0.4").unwrap(), "abc");
         assert_eq!(order("10.0.0.10"), None);
         assert_eq!(order("fd00::1"), None);
+    }
+
+    #[test]
+    fn pool_of_all_nodes_spreads_its_addresses() {
+        let pool = AddressPool { machines: Vec::new(), ..pool("10.0.0.1", "10.0.0.90") };
+        let mut counts = BTreeMap::new();
+        for address in pool.addresses() {
+            let floating = pool.floating("office", address);
+            let first = ["a", "b", "c"].into_iter().min_by_key(|node| floating.rank(address, node));
+            *counts.entry(first).or_insert(0) += 1;
+        }
+        assert!(counts.len() == 3 && counts.values().all(|count| *count >= 15), "{counts:?}");
+        // Nodes of different releases must agree on the order.
+        assert_eq!(pool.floating("office", pool.first).rank(pool.first, "a"), 0x64a2_f74d_dc99_9ddc);
     }
 
     #[test]

@@ -20,7 +20,7 @@ use super::{
     sites::SiteRecord,
     tls::{ClientTlsRecord, MemberTlsRecord, Purpose},
 };
-use crate::{cidr::Cidr, proxy_protocol::ProxyVersion};
+use crate::{cidr::Cidr, interfaces::Interfaces, proxy_protocol::ProxyVersion};
 
 const TUNNEL_TIMEOUT_MS: u64 = 3_600_000;
 
@@ -32,6 +32,9 @@ pub(crate) struct BalancerRecord {
     pub(crate) is_enabled: bool,
     /// The address to listen on. `None` means all addresses of every node.
     pub(crate) address: Option<IpAddr>,
+    /// The addresses that it has left, and still serves. `None` stands for all addresses.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) previous_addresses: Vec<Option<IpAddr>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) vip: Option<VipRecord>,
     /// Its name in FlashDNS.
@@ -59,14 +62,9 @@ impl BalancerRecord {
         own.into_iter().chain(of_site.map(|entry| (entry.name.as_str(), entry.is_restricted)))
     }
 
-    /// The addresses that a site has left, and still serves. `None` stands for all addresses.
-    pub(crate) fn previous_addresses(&self) -> &[Option<IpAddr>] {
-        self.site.as_ref().map_or(&[], |site| &site.previous_addresses)
-    }
-
     /// The specific addresses at which nodes listen for it, including previous ones.
     pub(crate) fn bound_addresses(&self) -> impl Iterator<Item = IpAddr> {
-        self.address.into_iter().chain(self.previous_addresses().iter().flatten().copied())
+        self.address.into_iter().chain(self.previous_addresses.iter().flatten().copied())
     }
 
     /// The address that clients connect to.
@@ -380,6 +378,9 @@ pub(crate) struct NodeRecord {
     pub(crate) members: Vec<StatusMessage>,
     /// True if the report is incomplete because it did not fit in a record.
     pub(crate) is_partial: bool,
+    /// The node has bound a port, and PrismNET has yet to say whether that port is forwarded.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) awaits_forwards: bool,
     /// The pool addresses that the node holds.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) addresses: BTreeSet<IpAddr>,
@@ -391,6 +392,8 @@ pub(crate) struct NodeRecord {
     /// URL of its control API; empty for earlier releases.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) api_url: String,
+    #[serde(default, skip_serializing_if = "Interfaces::is_empty")]
+    pub(crate) interfaces: Interfaces,
     /// The interfaces of address pools that the node cannot open.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) failed_interfaces: BTreeSet<String>,
@@ -484,6 +487,7 @@ mod tests {
             dns_name: String::new(),
             is_dns_name_restricted: false,
             site: None,
+            previous_addresses: Vec::new(),
             vip: None,
             name: "web".to_owned(),
             description: String::new(),

@@ -1,7 +1,5 @@
 //! The stored record of a site. Its field names must stay readable forever.
 
-use std::net::IpAddr;
-
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -36,9 +34,6 @@ pub(crate) struct SiteRecord {
     /// Each listener has a copy with the same name, after its own policies.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) policies: Vec<PolicyRecord>,
-    /// The addresses that the site has left, and still serves. `None` stands for all addresses.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) previous_addresses: Vec<Option<IpAddr>>,
 }
 
 impl SiteRecord {

@@ -19,6 +19,7 @@ pub(crate) fn balancer() -> BalancerRecord {
         is_dns_name_restricted: false,
         replacing_dns_names: std::collections::BTreeSet::new(),
         site: None,
+        previous_addresses: Vec::new(),
         vip: None,
         name: "web".to_owned(),
         description: String::new(),

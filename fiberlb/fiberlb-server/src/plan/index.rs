@@ -78,7 +78,7 @@ fn properties(state: &DesiredState, id: Uuid) -> BTreeSet<Property> {
     let mut properties = state.pools.get(&id).map(|pool| pool_properties(pool)).unwrap_or_default();
     if let Some(balancer) = state.balancers.get(&id) {
         properties.extend(balancer.dns_names().next().map(|_| Property::HasDnsNames));
-        properties.extend(balancer.previous_addresses().first().map(|_| Property::HasMoved));
+        properties.extend(balancer.previous_addresses.first().map(|_| Property::HasMoved));
     }
     if let Some(listener) = state.listeners.get(&id) {
         properties.insert(Property::RefersTo(listener.balancer));

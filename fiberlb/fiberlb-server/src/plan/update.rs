@@ -187,8 +187,11 @@ impl Plan {
         let socket =
             |ip: &Option<IpAddr>| SocketAddr::new(ip.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), record.port);
         let address = socket(&balancer.address);
-        let previous_addresses =
-            balancer.previous_addresses().iter().filter(|_| !record.handling.host_names.is_empty());
+        // Without host names, a listener could take a port that another one has got since the move.
+        let is_reserved =
+            |ip: &&Option<IpAddr>| ip.is_some_and(|ip| self.source.address_pools.is_retired(ip));
+        let has_names = !record.handling.host_names.is_empty();
+        let previous_addresses = balancer.previous_addresses.iter().filter(|ip| has_names || is_reserved(ip));
         let existing = self.served.get(&id).map(|(_, listener)| listener);
         // A Prometheus listener has an internal pool with the same id.
         let pool = self.pools.get(&record.pool.unwrap_or(id)).cloned();

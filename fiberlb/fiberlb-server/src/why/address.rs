@@ -10,7 +10,7 @@ use super::{
     site::Site,
     step::{Layer, Outcome, Step, list},
 };
-use crate::{metadata::records::NodeRecord, published::Targets, status::NodeRecords};
+use crate::{metadata::records::NodeRecord, placement::Placement, published::Targets, status::NodeRecords};
 
 /// An address of the load balancer, and a live node that receives its traffic.
 #[derive(Debug, Clone)]
@@ -80,16 +80,26 @@ pub(super) fn check(site: &Site<'_>, resolution: &Resolution, nodes: &NodeRecord
         format!("{mismatch}; if a router or CDN forwards the traffic, check with `photon why --address`");
     let step = match (&resolution.source, &site.floating_ip) {
         // A disabled load balancer releases its virtual IP.
-        _ if endpoints.is_empty() && site.balancer.is_enabled => Layer::Address.broken(format!(
-            "{location}, which no live node holds; start a node that has this address or is in its address pool"
-        )),
+        _ if endpoints.is_empty() && site.balancer.is_enabled => {
+            let reason = site
+                .balancer
+                .address
+                .and_then(|address| Placement::explain_vacancy(site.plan, address, nodes));
+            let advice =
+                reason.as_deref().unwrap_or("start a node that has this address or is in its address pool");
+            Layer::Address.broken(format!("{location}, which no live node holds; {advice}"))
+        }
         _ if other.is_empty() => Layer::Address.ok(location),
         _ if other.iter().all(|address| is_public(site, *address, nodes)) => {
             Layer::Address.ok(format!("{location}, behind the public address {}", list(&other)))
         }
         _ if is_reached => Layer::Address.step(Outcome::Warning, mismatch),
-        (_, Err(reason)) => Layer::Address.unknown(format!("{location}; its floating IP is unknown: {reason}")),
-        (Source::Zone(_), _) => dns::with_record_fix(Layer::Address.broken(forwarded), site, resolution, nodes),
+        (_, Err(reason)) => {
+            Layer::Address.unknown(format!("{location}; its floating IP is unknown: {reason}"))
+        }
+        (Source::Zone(_), _) => {
+            dns::with_record_fix(Layer::Address.broken(forwarded), site, resolution, nodes)
+        }
         (Source::Resolver(_), _) => Layer::Address.unknown(forwarded),
         _ => Layer::Address.broken(mismatch),
     };

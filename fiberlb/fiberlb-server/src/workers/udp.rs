@@ -88,7 +88,9 @@ impl UdpSockets {
                     if self.unbound.insert(*address) {
                         tracing::warn!(listener = %listener.id, %address, %error, "could not bind a listener");
                     }
-                    report_bind_error(listener.id, *address, &error, reports);
+                    if !listener.previous_addresses.contains(address) {
+                        report_bind_error(listener.id, *address, &error, reports);
+                    }
                 }
             }
         }

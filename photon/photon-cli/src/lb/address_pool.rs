@@ -1,13 +1,13 @@
 //! `photon lb address-pool`: pools of virtual IPs, each held by one node at a time (ARP) or by all nodes
 //! (BGP).
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use fiberlb_proto::v1::{
-    AddressAnnouncement, AddressPool, CreateAddressPoolRequest, DeleteAddressPoolRequest,
-    ListAddressPoolsRequest, UpdateAddressPoolRequest,
+    AddressAnnouncement, AddressMove, AddressPool, ChangeAddressPoolRequest, CreateAddressPoolRequest,
+    DeleteAddressPoolRequest, ListAddressPoolsRequest, UpdateAddressPoolRequest,
 };
-use photon_runtime::output::Row;
+use photon_runtime::output::{Row, remark};
 use serde::Serialize;
 
 use super::{Session, change::Wait, check_response};
@@ -24,7 +24,7 @@ pub(super) enum AddressPoolCommand {
     Create(Create),
     /// List address pools.
     List,
-    /// Change which nodes may hold the addresses.
+    /// Change an address pool's range, interface or nodes. Without options, it gets all nodes.
     Update(Update),
     /// Delete an address pool that no load balancer uses.
     Delete {
@@ -44,7 +44,7 @@ pub(super) struct Create {
     /// How the addresses are announced.
     #[arg(long, value_enum, ignore_case = true, value_name = "MODE", default_value = "arp")]
     announce: Announce,
-    /// Network interface to assign the addresses to on each node. Required with arp.
+    /// Network interface to assign the addresses to on each node. Default: the one in their subnet.
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     interface: String,
     #[command(flatten)]
@@ -58,8 +58,23 @@ pub(super) struct Create {
 pub(super) struct Update {
     /// Address pool name.
     pool: String,
+    /// New address range or CIDR. Load balancers outside it move, and their DNS names follow.
+    #[arg(long, value_name = "FIRST-LAST", value_parser = range)]
+    range: Option<Range>,
+    /// Stop serving the addresses outside the range now, instead of after DNS caches have expired.
+    #[arg(long)]
+    release_previous: bool,
+    /// Network interface to assign the addresses to on each node.
+    #[arg(long, value_name = "NAME")]
+    interface: Option<String>,
+    /// Let each node use its interface in the addresses' subnet.
+    #[arg(long, conflicts_with = "interface")]
+    auto_interface: bool,
     #[command(flatten)]
     nodes: NodeArgs,
+    /// Let all nodes hold the addresses, including future ones.
+    #[arg(long, conflicts_with = "nodes")]
+    all_nodes: bool,
     #[command(flatten)]
     wait: Wait,
 }
@@ -85,8 +100,8 @@ impl From<Announce> for AddressAnnouncement {
 /// The nodes that may hold the addresses.
 #[derive(Debug, Args)]
 struct NodeArgs {
-    /// Node that may hold the addresses. Repeat in failover order. Default: all current nodes; with bgp,
-    /// future nodes too.
+    /// Node that may hold the addresses. Repeat in failover order. A new pool has all nodes,
+    /// including future ones.
     #[arg(long = "node", alias = "machine", value_name = "NAME")]
     nodes: Vec<String>,
 }
@@ -101,6 +116,7 @@ struct AddressPoolRow {
     #[serde(flatten, serialize_with = "json::nodes")]
     machines: Vec<String>,
     version: u64,
+    problems: Vec<String>,
 }
 
 impl From<AddressPool> for AddressPoolRow {
@@ -109,8 +125,9 @@ impl From<AddressPool> for AddressPoolRow {
             AddressAnnouncement::Bgp => "bgp",
             AddressAnnouncement::Arp | AddressAnnouncement::Unspecified => "arp",
         };
-        let AddressPool { name, first_address, last_address, interface, machines, version, .. } = pool;
-        Self { name, first_address, last_address, announcement, interface, machines, version }
+        let AddressPool { name, first_address, last_address, interface, machines, version, problems, .. } =
+            pool;
+        Self { name, first_address, last_address, announcement, interface, machines, version, problems }
     }
 }
 
@@ -124,8 +141,11 @@ impl Row for AddressPoolRow {
             self.first_address.clone(),
             self.last_address.clone(),
             self.announcement.to_owned(),
-            self.interface.clone(),
-            // The list can be empty only with BGP, where it means all nodes.
+            if self.interface.is_empty() && self.announcement == "arp" {
+                "by subnet".to_owned()
+            } else {
+                self.interface.clone()
+            },
             if self.machines.is_empty() { "all".to_owned() } else { self.machines.join(", ") },
         ]
     }
@@ -137,6 +157,7 @@ pub(super) async fn run(command: AddressPoolCommand, session: &Session) -> Resul
     match command {
         AddressPoolCommand::Create(Create { pool, range, announce, interface, nodes, wait }) => {
             let Range(first, last) = range;
+            let requests_all_nodes = nodes.nodes.is_empty();
             let request = CreateAddressPoolRequest {
                 name: pool.clone(),
                 first_address: first.to_string(),
@@ -147,22 +168,19 @@ pub(super) async fn run(command: AddressPoolCommand, session: &Session) -> Resul
             };
             let response = pools.create_address_pool(session.request(request)).await;
             let address_pool = check_response(response, || format!("address pool {pool} was not created"))?;
+            warn_of_fixed_nodes(&address_pool, requests_all_nodes);
             show(address_pool, &wait, session).await
         }
         AddressPoolCommand::List => {
             let response = pools.list_address_pools(session.request(ListAddressPoolsRequest {})).await;
             let address_pools =
                 check_response(response, || "the address pools cannot be listed".to_owned())?.address_pools;
+            address_pools.iter().for_each(|pool| warn(&pool.problems));
             Ok(session
                 .output
                 .rows(&address_pools.into_iter().map(AddressPoolRow::from).collect::<Vec<_>>())?)
         }
-        AddressPoolCommand::Update(Update { pool, nodes, wait }) => {
-            let request = UpdateAddressPoolRequest { name: pool.clone(), machines: nodes.nodes };
-            let response = pools.update_address_pool(session.request(request)).await;
-            let address_pool = check_response(response, || format!("address pool {pool} was not changed"))?;
-            show(address_pool, &wait, session).await
-        }
+        AddressPoolCommand::Update(options) => update(options, session).await,
         AddressPoolCommand::Delete { pool } => {
             let request = DeleteAddressPoolRequest { name: pool.clone() };
             let response = pools.delete_address_pool(session.request(request)).await;
@@ -172,8 +190,70 @@ pub(super) async fn run(command: AddressPoolCommand, session: &Session) -> Resul
     }
 }
 
+async fn update(options: Update, session: &Session) -> Result<()> {
+    let Update { pool, range, release_previous, interface, auto_interface, nodes, all_nodes, wait } = options;
+    let mut pools = session.client.address_pools();
+    let failure = || format!("address pool {pool} was not changed");
+    let interface = interface.or_else(|| auto_interface.then(String::new));
+    if range.is_none() && interface.is_none() && !all_nodes && !release_previous {
+        let requests_all_nodes = nodes.nodes.is_empty();
+        let request = UpdateAddressPoolRequest { name: pool.clone(), machines: nodes.nodes };
+        let address_pool =
+            check_response(pools.update_address_pool(session.request(request)).await, failure)?;
+        warn_of_fixed_nodes(&address_pool, requests_all_nodes);
+        return show(address_pool, &wait, session).await;
+    }
+    let ends = range.map(|Range(first, last)| (first.to_string(), last.to_string()));
+    let (first_address, last_address) = ends.unwrap_or_default();
+    let request = ChangeAddressPoolRequest {
+        name: pool.clone(),
+        first_address,
+        last_address,
+        interface,
+        machines: nodes.nodes,
+        all_machines: all_nodes,
+        release_previous,
+        no_wait: wait.no_wait,
+    };
+    let mut remaining = u32::MAX;
+    loop {
+        let response = pools.change_address_pool(session.request(request.clone())).await;
+        let response = check_response(response, || format!("the change of address pool {pool} failed"))?;
+        response.moves.iter().for_each(report_move);
+        warn(&response.warnings);
+        if response.remaining == 0 {
+            return show(response.address_pool.unwrap_or_default(), &wait, session).await;
+        }
+        ensure!(response.remaining < remaining, "{remaining} load balancers are left; repeat the command");
+        remaining = response.remaining;
+    }
+}
+
+fn report_move(moved: &AddressMove) {
+    let suffix =
+        if moved.serves_old_address { ", and serves both until DNS caches have expired" } else { "" };
+    let name = &moved.load_balancer_name;
+    remark(&format!("{name} moved from {} to {}{suffix}", moved.old_address, moved.new_address));
+}
+
+fn warn(warnings: &[String]) {
+    for warning in warnings {
+        remark(&format!("warning: {warning}"));
+    }
+}
+
+fn warn_of_fixed_nodes(pool: &AddressPool, requests_all_nodes: bool) {
+    if requests_all_nodes && !pool.machines.is_empty() {
+        remark(&format!(
+            "warning: a node is down or not upgraded, so the pool has only the current nodes; later, run `photon lb address-pool update {} --all-nodes`",
+            pool.name
+        ));
+    }
+}
+
 /// Waits until all nodes have applied an address pool, then prints it.
 async fn show(pool: AddressPool, wait: &Wait, session: &Session) -> Result<()> {
     session.wait_until_applied(pool.version, wait).await?;
+    warn(&pool.problems);
     Ok(session.output.rows(&[AddressPoolRow::from(pool)])?)
 }

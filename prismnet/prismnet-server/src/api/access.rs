@@ -293,7 +293,8 @@ impl NodeAccess for Api {
             let writes = vec![Write::Put { key, value: encode(&record).map_err(EditError::from)? }];
             store.commit(Commit { writes, ..Commit::default() }).await.map_err(EditError::from)?;
         }
-        Ok(Response::new(v1::ReportBalancersResponse {}))
+        let forwards = self.forwards_of(&request.get_ref().node).await?;
+        Ok(Response::new(v1::ReportBalancersResponse { forwards }))
     }
 }
 

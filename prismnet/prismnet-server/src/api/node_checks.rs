@@ -1,15 +1,19 @@
 //! Checks requests against the node that answers them, so that an obvious mistake fails at once.
 
-use std::{collections::BTreeSet, fs};
+use std::{collections::BTreeSet, fs, sync::Arc};
 
 use nix::net::if_::if_nametoindex;
-use prismnet_proto::v1::{PortForwards, SubnetSpec, Texts};
+use prismnet_proto::v1::{NodeForward, PortForwards, SubnetSpec, Texts};
 use tonic::Status;
+use uuid::Uuid;
 
 use super::Api;
 use crate::{
     editor::EditError,
-    metadata::records::LanRecord,
+    metadata::{
+        keys::Kind,
+        records::{ForwardRecord, LanRecord, PortRecord},
+    },
     spec::{self, InvalidField, quoted},
 };
 
@@ -53,20 +57,62 @@ impl Api {
         Ok(())
     }
 
-    /// Rejects a port on which this node listens, such as that of SSH or of a load balancer.
-    pub(super) async fn check_forwards(&self, requested: &PortForwards) -> Result<(), Status> {
+    /// Lists the forwarded ports of `node`, if that is this one. FiberLB reports the listeners that they hide.
+    pub(super) async fn forwards_of(&self, node: &str) -> Result<Vec<NodeForward>, EditError> {
+        let mut forwards = Vec::new();
+        let data_plane = self.data_plane.as_ref().filter(|_| self.local_node.as_deref() == Some(node));
+        let Some(plan) = data_plane.map(|local| Arc::clone(&local.plans.borrow())) else {
+            return Ok(forwards);
+        };
+        let guests: Vec<Uuid> =
+            plan.plugs().filter(|(_, plug)| !plug.forwards.is_empty()).map(|(id, _)| id).collect();
+        for id in guests {
+            let Some(project) = plan.projects.get(&id) else { continue };
+            let record = match self.editor.object::<PortRecord>(Kind::Port, project, id).await {
+                Err(EditError::Missing { .. }) => continue,
+                result => result?.record,
+            };
+            forwards.extend(record.forwards.iter().map(|forward| NodeForward {
+                protocol: forward.protocol.into(),
+                first_port: forward.first_port.into(),
+                last_port: forward.last_port.into(),
+                project_id: project.to_string(),
+                port_id: id.to_string(),
+                port_name: record.name.clone(),
+            }));
+        }
+        Ok(forwards)
+    }
+
+    /// Rejects an added port on which this node listens, such as that of SSH or of a load balancer. `existing` is
+    /// the project and ID of the network port, unless it is new.
+    pub(super) async fn check_forwards(
+        &self,
+        requested: &PortForwards,
+        existing: Option<(&str, Uuid)>,
+    ) -> Result<(), Status> {
         if requested.forwards.is_empty() {
             return Ok(());
         }
         self.lan_networks.require("port forwarding").await?;
         let forwards = spec::forwards(requested).map_err(EditError::from)?;
+        let current: Vec<ForwardRecord> = match existing {
+            Some((project, id)) => {
+                self.editor.object::<PortRecord>(Kind::Port, project, id).await?.record.forwards
+            }
+            None => Vec::new(),
+        };
         for (protocol, file, state) in LISTENERS {
             // The kernel may have no IPv6.
             let table = fs::read_to_string(format!("/proc/net/{file}")).unwrap_or_default();
             let ports = listening_ports(&table, state).into_iter();
             for port in ports.filter(|port| file.starts_with("tcp") || *port < FIRST_EPHEMERAL_PORT) {
-                let mut forwards = forwards.iter().filter(|forward| forward.protocol == protocol);
-                if let Some(forward) = forwards.find(|forward| forward.ports().contains(&port)) {
+                let has_port = |forward: &&ForwardRecord| {
+                    forward.protocol == protocol && forward.ports().contains(&port)
+                };
+                if let Some(forward) = forwards.iter().find(has_port)
+                    && !current.iter().any(|forward| has_port(&forward))
+                {
                     let accepted = format!("other ports; the node itself listens on {port}");
                     return Err(EditError::from(InvalidField::new("forwards", forward, accepted)).into());
                 }

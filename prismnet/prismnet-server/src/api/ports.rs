@@ -9,6 +9,7 @@ use prismnet_proto::v1::{
     UnplugPortRequest, UpdatePortRequest, ports_server::Ports,
 };
 use tonic::{Request, Response, Status};
+use uuid::Uuid;
 
 use super::{Api, Caller, ResourceRef, require_spec, wire};
 use crate::{
@@ -22,13 +23,18 @@ use crate::{
 };
 
 impl Api {
-    async fn port_spec(&self, caller: &Caller, spec: Option<PortSpec>) -> Result<PortSpec, Status> {
+    async fn port_spec(
+        &self,
+        caller: &Caller,
+        spec: Option<PortSpec>,
+        port: Option<(&str, Uuid)>,
+    ) -> Result<PortSpec, Status> {
         let spec = require_spec(spec)?;
         if spec.bandwidth_mbps() > 0 {
             self.isolation.require("a bandwidth limit").await?;
         }
         if let Some(forwards) = spec.forwards.as_ref().filter(|_| caller.is_operator()) {
-            self.check_forwards(forwards).await?;
+            self.check_forwards(forwards, port).await?;
         }
         Ok(spec)
     }
@@ -74,7 +80,7 @@ impl Ports for Api {
         let CreatePortRequest { project, network, spec, binding } = request.into_inner();
         let ResourceRef { project, id: network } =
             self.find(&caller, &project, Kind::Network, &network).await?;
-        let spec = self.port_spec(&caller, spec).await?;
+        let spec = self.port_spec(&caller, spec, None).await?;
         let binding = match &binding {
             Some(requested) => {
                 caller.require(Action::Write, &Resource::Plugs)?;
@@ -118,7 +124,7 @@ impl Ports for Api {
         let editor = self.editor_for(&request)?;
         let UpdatePortRequest { project, port, spec, expected_version } = request.into_inner();
         let ResourceRef { project, id } = self.find(&caller, &project, Kind::Port, &port).await?;
-        let spec = self.port_spec(&caller, spec).await?;
+        let spec = self.port_spec(&caller, spec, Some((&project, id))).await?;
         let change = UpdatePort { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::port(Stored { project, id, version, record })))

@@ -69,7 +69,7 @@ mod tests {
         desired_state::DesiredState,
         metadata::{
             addresses::{AddressPool, Announcement},
-            records::{BalancerRecord, Stamp},
+            records::BalancerRecord,
         },
         plan::examples,
         reports::Reports,
@@ -86,14 +86,7 @@ mod tests {
         for (port, id) in (80..).zip(listeners) {
             desired.listeners.insert(*id, examples::listener(balancer, port, None));
         }
-        let pool = AddressPool {
-            first: address,
-            last: address,
-            interface: String::new(),
-            machines: Vec::new(),
-            announcement: Announcement::Bgp,
-            stamp: Stamp::default(),
-        };
+        let pool = AddressPool { announcement: Announcement::Bgp, ..AddressPool::new(address, address) };
         desired.address_pools.pools.insert("public".to_owned(), pool);
         Plan::default().next(&desired)
     }

@@ -25,14 +25,25 @@ struct Simulation {
 
 impl Simulation {
     fn new(count: usize, loss_per_mille: u32, seed: u64) -> Self {
+        Self::with_pools(count, loss_per_mille, seed, false)
+    }
+
+    /// With `has_open_pool`, every second address is from a pool without a list of nodes.
+    fn with_pools(count: usize, loss_per_mille: u32, seed: u64, has_open_pool: bool) -> Self {
         let names: Vec<String> = (0..count).map(|number| number.to_string()).collect();
         let mut addresses = BTreeMap::new();
         for number in 0..count {
             let mut nodes = names.clone();
             nodes.rotate_left(number);
+            if has_open_pool && number % 2 == 1 {
+                nodes.clear();
+            }
             let address = IpAddr::from([10, 0, 0, u8::try_from(number).unwrap()]);
             let announcement = Announcement::Arp;
-            addresses.insert(address, FloatingAddress { interface: "eth0".to_owned(), nodes, announcement });
+            addresses.insert(
+                address,
+                FloatingAddress { pool: "lan".to_owned(), interface: "eth0".to_owned(), nodes, announcement },
+            );
         }
         let mut sim = Self {
             now: Duration::from_secs(100),
@@ -198,16 +209,31 @@ fn next_node_takes_address_if_first_fails() {
 fn successor_wins_the_election() {
     for survivors in 1..16 {
         let is_alive = |number: usize| survivors & (1 << number) != 0;
-        let mut sim = Simulation::new(4, 0, 1);
+        let mut sim = Simulation::with_pools(4, 0, 1, true);
         (0..40).for_each(|_| sim.tick());
         for number in (0..4).filter(|number| !is_alive(*number)) {
             sim.nodes[number] = None;
         }
         (0..200).for_each(|_| sim.tick());
 
-        for (floating, holders) in sim.addresses.values().zip(sim.holders()) {
-            let expected = successor(floating, |name| is_alive(name.parse().unwrap())).unwrap();
+        for ((address, floating), holders) in sim.addresses.iter().zip(sim.holders()) {
+            let alive = ["0", "1", "2", "3"].into_iter().filter(|name| is_alive(name.parse().unwrap()));
+            let expected = successor(*address, floating, alive).unwrap();
             assert_eq!(holders, [expected.parse::<usize>().unwrap()]);
         }
+    }
+}
+
+#[test]
+fn address_leaves_a_node_without_interface_and_does_not_return() {
+    let mut sim = Simulation::new(2, 0, 1);
+    (0..40).for_each(|_| sim.tick());
+    let address = IpAddr::from([10, 0, 0, 0]);
+    assert_eq!(sim.holders()[0], [0]);
+
+    for has_interface in [false, true] {
+        sim.nodes[0].as_mut().unwrap().set_has_interface(address, has_interface);
+        (0..200).for_each(|_| sim.tick());
+        assert_eq!(sim.holders()[0], [1]);
     }
 }

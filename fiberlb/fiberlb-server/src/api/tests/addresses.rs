@@ -98,11 +98,79 @@ async fn bgp_pool_needs_no_interface_or_nodes() {
     assert_eq!(updated.machines.len(), 0);
     for (invalid, field) in [
         (v1::CreateAddressPoolRequest { interface: "eth0".to_owned(), ..request() }, "interface"),
-        (v1::CreateAddressPoolRequest { announcement: 0, ..request() }, "interface"),
         (v1::CreateAddressPoolRequest { announcement: 77, ..request() }, "announcement"),
     ] {
         let error = pools.create_address_pool(with_token(&node.admin, invalid)).await.unwrap_err();
         assert!(error.code() == Code::InvalidArgument && error.message().starts_with(field), "{error}");
     }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_range_moves_addresses_with_their_sharers_and_ports() {
+    let node = Node::start().await;
+    let mut pools = AddressPoolsClient::new(node.channel.clone());
+    let request = with_token(&node.admin, pool_request("office", "10.0.0.200", "10.0.0.203"));
+    pools.create_address_pool(request).await.unwrap();
+    let spec = |name: &str, address: &str, host: &str| {
+        let mut spec = LoadBalancerSpec { vip_address: named(address), ..balancer_spec(name, 80, 1) };
+        let names = vec![host.to_owned()];
+        spec.listeners[0].host_names = (!host.is_empty()).then_some(v1::HostNames { names });
+        spec
+    };
+    for (name, address, host) in [
+        ("plain", "10.0.0.200", ""),
+        ("shop", "10.0.0.201", "shop.example"),
+        ("blog", "10.0.0.201", "blog.example"),
+        ("manual", "10.7.0.10", ""),
+    ] {
+        node.create(&node.admin, spec(name, address, host)).await.unwrap();
+    }
+    let change = |last: &str| {
+        let request = v1::ChangeAddressPoolRequest {
+            name: "office".to_owned(),
+            first_address: "10.7.0.10".to_owned(),
+            last_address: last.to_owned(),
+            ..Default::default()
+        };
+        with_token(&node.admin, request)
+    };
+
+    let error = pools.change_address_pool(change("10.7.0.11")).await.unwrap_err();
+    let mut moves = Vec::new();
+    loop {
+        let response = pools.change_address_pool(change("10.7.0.12")).await.unwrap().into_inner();
+        moves.extend(response.moves);
+        if response.remaining == 0 {
+            break;
+        }
+    }
+
+    assert_eq!(error.code(), Code::FailedPrecondition, "{error}");
+    let moves = moves.iter().map(|moved| format!("{} {}", moved.load_balancer_name, moved.new_address));
+    assert_eq!(moves.collect::<Vec<_>>(), ["plain 10.7.0.12", "shop 10.7.0.11", "blog 10.7.0.11"]);
+    let pooled = LoadBalancerSpec { address_pool: "office".to_owned(), ..LoadBalancerSpec::default() };
+    assert_eq!(node.create(&node.admin, pooled).await.unwrap_err().code(), Code::ResourceExhausted);
+    let listener = v1::CreateListenerRequest {
+        load_balancer: "plain".to_owned(),
+        spec: Some(ListenerSpec { protocol_port: Some(80), ..ListenerSpec::default() }),
+        ..Default::default()
+    };
+    let error = node.listeners().create_listener(with_token(&node.admin, listener)).await.unwrap_err();
+    assert_eq!(error.code(), Code::AlreadyExists, "{error}");
+    // No node held the old addresses, so they and their ports are free.
+    let request = with_token(&node.admin, pool_request("again", "10.0.0.200", "10.0.0.203"));
+    pools.create_address_pool(request).await.unwrap();
+    node.create(&node.admin, spec("next", "10.0.0.200", "")).await.unwrap();
+    for name in ["plain", "shop", "blog", "manual"] {
+        let request = v1::DeleteLoadBalancerRequest {
+            load_balancer: name.to_owned(),
+            cascade: true,
+            ..Default::default()
+        };
+        node.balancers().delete_load_balancer(with_token(&node.admin, request)).await.unwrap();
+    }
+    let request = v1::DeleteAddressPoolRequest { name: "office".to_owned() };
+    pools.delete_address_pool(with_token(&node.admin, request)).await.unwrap();
     node.stop().await;
 }

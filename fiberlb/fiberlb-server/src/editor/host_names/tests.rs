@@ -13,11 +13,7 @@ use super::*;
 use crate::{
     certificates::examples,
     editor::{Author, CreateBalancer, CreatePool, DeleteBalancer, MemberKey, SetBudgets, UpdateMember},
-    metadata::{
-        NAMESPACE, ServiceStore,
-        addresses::{AddressPool, Announcement},
-        records::Stamp,
-    },
+    metadata::{NAMESPACE, ServiceStore, addresses::AddressPool},
 };
 
 async fn editor() -> (Editor, TempDir) {
@@ -123,12 +119,8 @@ async fn default_listener_excludes_other_projects_except_on_web_ports() {
 async fn budgets_limit_only_their_project() {
     let (editor, _dir) = editor().await;
     let pool = AddressPool {
-        first: "10.0.0.1".parse().unwrap(),
-        last: "10.0.0.2".parse().unwrap(),
         interface: "eth0".to_owned(),
-        machines: Vec::new(),
-        announcement: Announcement::Arp,
-        stamp: Stamp::default(),
+        ..AddressPool::new("10.0.0.1".parse().unwrap(), "10.0.0.2".parse().unwrap())
     };
     editor.add_address_pool("lan", &pool).await.unwrap();
     let limits = SetBudgetsRequest {

@@ -14,7 +14,7 @@ use crate::{
     host_names::HostNames,
     metadata::{
         acme::{AcmeRecord, OrderRecord},
-        addresses::{AddressPool, Announcement},
+        addresses::AddressPool,
         handling::{ActionRecord, PolicyRecord},
         keys,
         networks::GuestRecord,
@@ -182,12 +182,9 @@ impl Generator {
 
 fn address_pool() -> AddressPool {
     AddressPool {
-        first: FLOATING,
-        last: FLOATING,
         interface: "eth0".to_owned(),
         machines: vec!["n1".to_owned()],
-        announcement: Announcement::Arp,
-        stamp: Stamp::default(),
+        ..AddressPool::new(FLOATING, FLOATING)
     }
 }
 

@@ -34,6 +34,7 @@ const ADDRESS: &str = "10.213.0.200";
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// A response takes about a millisecond, or never arrives if it depends on a suspended process.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+const PIN_DIR: &str = "/sys/fs/bpf/fiberlb";
 const NEW_CLIENTS: usize = 200;
 /// The message that a process logs once its eBPF program is attached.
 const ATTACHED_MESSAGE: &str = "packets are balanced in the kernel";
@@ -100,6 +101,13 @@ async fn run_scenario(dir: PathBuf) -> Result<()> {
     ensure!(status.success(), "the node exited with {status}: {}", process.log_tail());
     request_member_name(&mut client).await.context("a connection broke when the process shut down")?;
     ensure!(probe(PROBE_TIMEOUT).await.is_err(), "new connections are accepted after shutdown");
+
+    drop(client);
+    process = Process::start(&nsenter, &args, &log)?;
+    wait_for("the third process to attach", START_TIMEOUT, async || (attach_count() > 2).then_some(()))
+        .await?;
+    process.terminate()?;
+    ensure!(!fs::exists(PIN_DIR)?, "a stop without connections left the program loaded");
     print_note(&format!(
         "{NEW_CLIENTS} clients were answered in {} ms without the process",
         elapsed.as_millis()

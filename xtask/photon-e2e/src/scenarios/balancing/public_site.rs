@@ -49,3 +49,11 @@ pub(in crate::scenarios) async fn site_options_change_under_load(run: Run) -> Re
 pub(in crate::scenarios) async fn project_file_changes_a_site_in_place(run: Run) -> Result<()> {
     script(run, "balancing/site_file.sh").await
 }
+
+pub(in crate::scenarios) async fn virtual_ips_follow_cards_joins_and_ranges(run: Run) -> Result<()> {
+    script(run, "balancing/address_pools.sh").await
+}
+
+pub(in crate::scenarios) async fn forwarded_port_refuses_or_reports_a_listener(run: Run) -> Result<()> {
+    script(run, "balancing/forwarded_ports.sh").await
+}

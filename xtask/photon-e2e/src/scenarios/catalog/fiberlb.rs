@@ -13,6 +13,8 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Flaredb    15 owners::site_changes_keep_pages_protected "root ip curl jq openssl python3 nft qemu-system-x86_64 qemu-img",
     Gate Flaredb    20 balancing::bucket_is_served_as_a_site "root ip chromium curl jq openssl python3 nft qemu-system-x86_64 qemu-img",
     Full Flaredb   120 balancing::site_options_change_under_load "root ip curl dig jq nginx openssl pebble",
+    Full Flaredb    90 balancing::virtual_ips_follow_cards_joins_and_ranges "root ip curl dig jq nginx openssl socat",
+    Full Flaredb    70 balancing::forwarded_port_refuses_or_reports_a_listener "root ip nft iptables socat",
     Full Flaredb    25 balancing::project_file_changes_a_site_in_place "root ip curl jq openssl python3 nft qemu-system-x86_64 qemu-img",
     Full Flaredb    60 owners::site_certificate_follows_its_names_and_the_ca "root ip curl dig jq nginx openssl pebble",
     Full Flaredb    90 owners::opentofu_creates_plans_and_destroys_a_load_balancer "root ip curl jq nginx micromamba",

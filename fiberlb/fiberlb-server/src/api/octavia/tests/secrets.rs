@@ -1,7 +1,7 @@
 //! Cookbook scenarios that take certificates from Barbican and addresses from Neutron.
 
 use super::*;
-use crate::metadata::{addresses::AddressPool, records::Stamp};
+use crate::metadata::addresses::AddressPool;
 
 const SECRETS: &str = "/key-manager/v1/secrets";
 const CONTAINERS: &str = "/key-manager/v1/containers";
@@ -130,12 +130,10 @@ async fn client_and_member_verification_use_secrets() {
 async fn load_balancer_gets_address_from_requested_subnet() {
     let api = TestApi::new().await;
     let pool = AddressPool {
-        first: "10.0.0.200".parse().unwrap(),
-        last: "10.0.0.201".parse().unwrap(),
         interface: "eth0".to_owned(),
         machines: vec!["host-1".to_owned()],
         announcement: Default::default(),
-        stamp: Stamp::default(),
+        ..AddressPool::new("10.0.0.200".parse().unwrap(), "10.0.0.201".parse().unwrap())
     };
     api.records.add_address_pool("office", &pool).await.unwrap();
     let subnets = api.get("/network/v2.0/subnets?name=office").await["subnets"].clone();
