@@ -144,6 +144,20 @@ compare("networks", async (user, twins) => {
   await twins.act("Delete", {}, "public");
 });
 
+compare("LAN networks and forwarded ports", async (user, twins) => {
+  twins.setUp("photon net create dmz --subnet 10.8.0.0/24 --nat true; photon net port create dmz --name mail");
+  await user.go("Networks", "Networks");
+  await twins.act("Create LAN network", { Name: "home" });
+  await twins.act("Create LAN network", { Name: "guests", Interfaces: "eth0, n2=uplink", VLAN: 30, "Other projects": "*" });
+  await twins.act("Edit", { Interfaces: "uplink" }, "guests");
+  await user.follow("Forwarded ports");
+  await twins.act("Forward port", { Guest: "mail", "Node ports": "2222", "First guest port": 22 });
+  await twins.act("Forward port", { Guest: "mail", Protocol: "udp", "Node ports": "10000-10100" });
+  await twins.act("Remove", {}, "2222/tcp");
+  await twins.act("Remove", {}, "10000-10100/udp");
+  twins.setUp("photon net port delete mail; for name in dmz home guests; do photon net delete $name --yes; done");
+});
+
 compare("instances", async (user, twins) => {
   writeBootDisk("boot.raw");
   const publicKey = shell("ssh-keygen -qt ed25519 -N '' -f key; cat key.pub");

@@ -8,6 +8,7 @@ import { NAME } from "../ui/fields.js";
 import { live } from "../ui/live.js";
 import { table } from "../ui/table.js";
 import { mono } from "../ui/widgets.js";
+import { Forwards } from "./networks/forwards.js";
 import { SecurityGroup, SecurityGroups } from "./networks/groups.js";
 import { Networks, routesSetting, Subnets } from "./networks/networks.js";
 import { Ports } from "./networks/ports.js";
@@ -140,6 +141,7 @@ export const networks = {
     ports: ["Ports", Ports],
     groups: ["Security groups", SecurityGroups],
     floating: ["Floating IPs", FloatingIps],
+    forwards: ["Forwarded ports", Forwards],
   },
   details: { group: SecurityGroup },
 };

@@ -56,6 +56,10 @@ pub(super) async fn console_manages_second_factors_and_credentials(run: Run) -> 
     run_browser_tests(run, "console/credentials.sh").await
 }
 
+pub(super) async fn console_forwards_ports_and_creates_lan_networks(run: Run) -> Result<()> {
+    run_browser_tests(run, "console/publishing.sh").await
+}
+
 pub(super) async fn manual_pictures_are_drawn_from_the_shop(run: Run) -> Result<()> {
     build_image(&run)?;
     run_browser_tests(run, "console/pictures.sh").await

@@ -13,6 +13,8 @@ import { mono } from "../../ui/widgets.js";
 import { cidrsOf, listAll } from "./resources.js";
 
 const NAT_LABEL = "Outbound access through the node's address (NAT)";
+const INTERFACES_HINT = "A card, bond or bridge, such as eth1, and NODE=INTERFACE for a node that differs.";
+const UPLINK = "uplink";
 
 /** @type {Field} */
 export const NETWORK = { name: "network", label: "Network", required: true, options: net.names("Networks/ListNetworks") };
@@ -81,6 +83,38 @@ const createNetwork = {
   },
 };
 
+/** @type {Action} */
+const createLan = {
+  label: "Create LAN network",
+  text: "Guests join the nodes' own LAN, and get their addresses from its router. Security groups still apply to them.",
+  fields: [
+    NAME,
+    { name: "lan", label: "Interfaces", hint: `${INTERFACES_HINT} Default: each node's uplink.`, apiNames: ["lan_interfaces"] },
+    { name: "vlan", label: "VLAN", type: "number", hint: "Default: untagged.", advanced: true, apiNames: ["vlan_id"] },
+    {
+      name: "projects",
+      label: "Other projects",
+      hint: "Those that may use it, or * for all. Default: none.",
+      advanced: true,
+      apiNames: ["allowed_projects"],
+    },
+  ],
+  command: ({ name, lan = UPLINK, vlan, projects = "" }) =>
+    photon("net create", [name], { lan: words(lan), vlan, projects: words(projects) }),
+  run: ({ name, lan = UPLINK, vlan, projects }) =>
+    net.call("Networks/CreateNetwork", {
+      spec: {
+        name,
+        lan_interfaces: { texts: words(lan) },
+        vlan_id: vlan,
+        allowed_projects: projects && { texts: words(projects) },
+      },
+    }),
+};
+
+/** @param {Net.Network} network */
+const isLan = (network) => network.lan_interfaces.length > 0;
+
 /** @type {RowAction<Net.Network>} */
 const editNetwork = (network) =>
   editForm({
@@ -90,7 +124,16 @@ const editNetwork = (network) =>
       ...naming(network),
       { name: "mtu", label: "MTU", type: "number", value: network.mtu, required: true },
       { name: "dns_domain", label: "DNS domain", value: network.dns_domain, hint: "Empty: the cloud's default." },
-      { name: "nat", label: NAT_LABEL, type: "checkbox", value: network.nat },
+      { name: "nat", label: NAT_LABEL, type: "checkbox", value: network.nat, when: () => !isLan(network) },
+      {
+        name: "lan_interfaces",
+        label: "Interfaces",
+        flag: "lan",
+        hint: INTERFACES_HINT,
+        required: true,
+        when: () => isLan(network) && spansProjects(),
+        ...listOf(network.lan_interfaces, (texts) => ({ texts })),
+      },
       { name: "flow_records", label: "Log flows", type: "checkbox", value: network.flow_records },
       { name: "shared", label: "Shared with all projects", type: "checkbox", value: network.shared, when: spansProjects },
       enabled(network),
@@ -105,12 +148,20 @@ export const Networks = () =>
       table(rows, {
         noun: "networks",
         empty: "Create a network, or launch an instance to get a default one.",
-        actions: [createNetwork],
+        actions: [createNetwork, spansProjects() && createLan],
         columns: {
           Name: nameOf,
           Subnets: (row) => mono(cidrsOf(row, subnets)),
-          Features: ({ nat, external, shared, admin_state_up }) =>
-            [nat && "NAT", external && "external", shared && "shared", !admin_state_up && "disabled"].filter(Boolean).join(", "),
+          Features: (row) =>
+            [
+              isLan(row) && `LAN on ${row.lan_interfaces.join(" ")}`,
+              row.nat && "NAT",
+              row.external && "external",
+              row.shared && "shared",
+              !row.admin_state_up && "disabled",
+            ]
+              .filter(Boolean)
+              .join(", "),
           MTU: (row) => row.mtu,
         },
         rowActions: (row) => [

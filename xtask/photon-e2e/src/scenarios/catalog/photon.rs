@@ -147,6 +147,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    80 console::manual_pictures_are_drawn_from_the_shop "root ip chromium node npm dig curl jq nft openssl ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
     Full Flaredb   200 console::console_shows_health_and_applies_fixes "root ip chromium node npm nft iptables socat qemu-system-x86_64 qemu-img",
     Full Flaredb   150 console::console_manages_second_factors_and_credentials "root ip chromium node npm nft iptables ssh qemu-system-x86_64 qemu-img",
+    Full Flaredb    40 console::console_forwards_ports_and_creates_lan_networks "root ip chromium node npm nft iptables socat",
     Full Flaredb   503 console::console_enforces_access_and_submits_its_forms "root ip chromium node npm dig",
     Full Flaredb   335 console::console_keeps_projects_apart_in_lists_and_tabs "root ip chromium node npm nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb  1408 console::console_forms_have_the_effect_of_their_commands "root ip chromium node npm jq nft iptables openssl ssh qemu-system-x86_64 qemu-img",
