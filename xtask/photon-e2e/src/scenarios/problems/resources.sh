@@ -42,6 +42,10 @@ free_port() {
     eventually prints 192.168.1.11 photon dns record list ports.test
     photon lb delete partial --cascade --yes
 }
+strand_pool() {
+    photon lb address-pool create stranded --range 192.168.1.240-192.168.1.240 --interface eth7
+    photon lb create stranded --address-pool stranded
+}
 open_ports() {
     eventually doctor_says 'map(select(.check == "public-port").subject)
         | length == 3 and contains(["S3 on n2", "DNS on n2", "default/named"])'
