@@ -124,6 +124,9 @@ assert hasTools units.prismnet [ "iptables" "nftables" "wireguard-tools" ];
 assert lib.elem "pv*" (machine cloud).networking.dhcpcd.denyInterfaces;
 assert exemptsLinks (firewall { } cloud).extraCommands;
 assert exemptsLinks nftablesFirewall.extraReversePathFilterRules;
+assert exemptsLinks nftablesFirewall.extraInputRules;
+assert exemptsLinks nftablesFirewall.extraForwardRules;
+assert !exemptsLinks (firewall { } cloud).extraForwardRules;
 # NixOS rejects iptables commands under nftables, and has no chain to extend while the check is off.
 assert !exemptsLinks nftablesFirewall.extraCommands;
 assert !exemptsLinks (firewall { firewall.checkReversePath = false; } cloud).extraCommands;

@@ -61,5 +61,13 @@ in
     firewall.extraReversePathFilterRules = lib.mkIf (checksReversePathWith "nftables") ''
       iifname { "pnh*", "prismwg*" } accept
     '';
+    # PrismNET admits load balancers' subnet addresses and NAT in iptables, which cannot override another table.
+    firewall.extraInputRules = lib.mkIf (backend == "nftables") ''
+      iifname "pnh21*" accept
+    '';
+    firewall.extraForwardRules = lib.mkIf (backend == "nftables") ''
+      iifname "pnh20000ffe" accept
+      oifname "pnh20000ffe" accept
+    '';
   };
 }

@@ -19,6 +19,8 @@ in
     networking.firewall.allowedUDPPorts = of (types.listOf types.port) [ ];
     networking.firewall.checkReversePath = of (types.either types.bool (types.enum [ "strict" "loose" ])) true;
     networking.firewall.extraCommands = of types.lines "";
+    networking.firewall.extraForwardRules = of types.lines "";
+    networking.firewall.extraInputRules = of types.lines "";
     networking.firewall.extraReversePathFilterRules = of types.lines "";
     networking.nftables.enable = of types.bool false;
     systemd.packages = of (types.listOf types.package) [ ];

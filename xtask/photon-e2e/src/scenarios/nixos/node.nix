@@ -31,10 +31,13 @@
         PATH = lib.concatStringsSep ":" (map (package: "${package}/bin") unit.path);
       };
       variables = lib.mapAttrsToList (name: value: "${name}=${value}") environment;
+      inherit ((host { nftables.enable = true; }).networking) firewall;
       files = {
         start = ''exec env -i PHOTON_CONFIG="$PHOTON_CONFIG" ${toString variables} ${unit.serviceConfig.ExecStart} "$@"'';
         iptables = (host { }).networking.firewall.extraCommands;
-        nftables = (host { nftables.enable = true; }).networking.firewall.extraReversePathFilterRules;
+        nftables = firewall.extraReversePathFilterRules;
+        input = firewall.extraInputRules;
+        forward = firewall.extraForwardRules;
       };
     in
     {

@@ -27,6 +27,23 @@ fails timeout 10 "$PHOTON" vm ssh web-1 -- hostname
 nft "insert rule inet firewall rpfilter $(cat unit/nftables)"
 prints web-1 photon vm ssh web-1 -- hostname
 
+# Its input and forward chains drop by default, whatever iptables accepts.
+serve far 80
+photon net create inner --subnet 10.1.0.0/24 --nat true
+photon net group allow default tcp:80 --from hosts
+guest app n1 default inner 10.1.0.10
+photon lb create inner --subnet inner --address 10.1.0.100 --listen 80/tcp --member port:app:80
+for check in input:10.1.0.100 forward:198.51.100.7; do
+    hook=${check%:*}
+    eventually ask app "${check#*:}:80"
+    nft "add chain inet firewall $hook { type filter hook $hook priority filter; policy drop; }"
+    nft "add rule inet firewall $hook iif lo accept; add rule inet firewall $hook ct state established,related accept"
+    fails ask app "${check#*:}:80"
+    nft "table inet firewall { chain $hook { $(cat "unit/$hook"); }; }"
+    eventually ask app "${check#*:}:80"
+done
+nft delete table inet firewall
+
 qemu-img create -f qcow2 blank.qcow2 16M
 for compressor in bzip2 gzip xz zstd; do
     "$compressor" < blank.qcow2 > compressed
