@@ -8,7 +8,7 @@ echo 'correct horse' > passphrase
 tunnel() { at "$1" ip -o link | grep -o 'prismwg[0-9a-f]*'; }
 key_of() { encryption ".nodes[] | select(.name == \"$1\") | .public_key"; }
 trusts() { prints "$2" at "$1" wg show "$(tunnel "$1")" peers; }
-is_healthy() { encryption '.mode == "on" and all(.nodes[]; .problem == "")' && reaches app 10.1.0.11; }
+is_healthy() { encryption '.mode == "on" and all(.nodes[]; .problem == "")' && reaches app 10.1.0.11 2; }
 # block MATCH: n2 drops these packets on arrival.
 block() { at n2 nft "add table inet fault; add chain inet fault input { type filter hook input priority 0; }; add rule inet fault input $1 drop"; }
 unblock() { at n2 nft delete table inet fault; }
@@ -50,7 +50,7 @@ eventually prints drop at n2 nft list table inet prismnet_encryption
 
 echo 'An ICMP error about a decrypted packet stays on the node.'
 at n2 nft 'add table inet fault; add chain inet fault input { type filter hook input priority 0; }; add rule inet fault input udp dport 4789 reject'
-fails reaches app 10.1.0.11
+fails reaches app 10.1.0.11 2
 unblock
 
 echo 'Traffic continues without PrismNET, and its successor keeps the key.'
@@ -68,10 +68,10 @@ eventually is_healthy
 
 echo 'A node boots while the store is unreachable.'
 crash
-fails reaches app 10.1.0.11
+fails reaches app 10.1.0.11 2
 block 'ip saddr 192.168.1.10 ip protocol tcp'
 spawn_at n2
-eventually reaches app 10.1.0.11
+eventually reaches app 10.1.0.11 2
 unblock
 is_up n2
 
@@ -82,12 +82,12 @@ eventually is_healthy
 echo 'A node joins, and loses access when it is removed.'
 join 3
 guest cache n3 default vault 10.1.0.12
-eventually reaches cache 10.1.0.11
+eventually reaches cache 10.1.0.11 2
 key=$(key_of n3)
 trusts n2 "$key"
 photon node remove n3 --yes
 eventually fails trusts n2 "$key"
-fails reaches cache 10.1.0.11
+fails reaches cache 10.1.0.11 2
 eventually is_healthy
 
 assert_nothing_leaked

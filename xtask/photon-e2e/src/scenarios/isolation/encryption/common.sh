@@ -5,8 +5,9 @@
 mkdir -p /run/wireguard
 mount -t tmpfs none /run/wireguard
 
-# reaches GUEST ADDRESS: with a packet of 1,450 bytes that must not be fragmented, filled with the word SECRET.
-reaches() { at "$1" ping -nq -c1 -W2 -M 'do' -s 1422 -p 534543524554 "$2"; }
+# reaches GUEST ADDRESS [SECONDS]: with one packet of 1,450 bytes that must not be fragmented, filled with the word SECRET.
+# It and its reply pass wireguard-go four times, which a busy host can delay. Where loss is expected, wait less.
+reaches() { at "$1" ping -nq -c1 "-W${3:-15}" -M 'do' -s 1422 -p 534543524554 "$2"; }
 encryption() { photon -o json net encryption show | jq -er "$1"; }
 warns() { photon status > status.log 2>&1 || true; grep -F "$1" status.log; }
 
@@ -41,7 +42,7 @@ join 2
 photon net create vault --subnet 10.1.0.0/24
 guest app n1 default vault 10.1.0.10
 guest db n2 default vault 10.1.0.11
-eventually reaches app 10.1.0.11
+eventually reaches app 10.1.0.11 2
 
 # Without encryption, the LAN sees the payload and the network's number.
 check_plain_traffic() {
