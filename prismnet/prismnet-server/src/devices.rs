@@ -5,9 +5,14 @@
 //! its own interfaces by their link group ([`link_group_for`]) and touches no others. [`Devices::reconcile`]
 //! creates them, and [`Devices::activate`] brings them up once the eBPF program is ready for their packets.
 //! The next call recreates any that were deleted externally.
+//!
+//! Changes to the rest of the host are recognizable in the kernel too, so that any later process can undo them:
+//! `nat` and `iptables` have fixed names, `forwarding` has a value of its own, and `cards` leaves `marks`.
 
 mod activate;
 mod addressing;
+mod cards;
+mod command;
 mod configure;
 pub(crate) mod conntrack;
 mod create;
@@ -15,8 +20,11 @@ mod deletion_queue;
 mod error;
 mod forwarding;
 mod host;
+mod iptables;
+mod json_file;
 mod lans;
 mod links;
+mod marks;
 mod monitor;
 mod mounts;
 mod namespace;
@@ -30,8 +38,9 @@ mod tap;
 mod uplink_memory;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     io,
+    path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -80,8 +89,17 @@ pub(crate) struct Devices {
     /// namespace without servers.
     services_link: Option<u32>,
     nat: nat::Nat,
-    /// The interfaces that are promiscuous for LAN networks.
-    promiscuous: BTreeSet<u32>,
+    iptables: iptables::Iptables,
+    cards: cards::Cards,
+}
+
+/// The node's name, and where its processes leave their state.
+#[derive(Debug, Clone)]
+pub(crate) struct DeviceConfig {
+    pub(crate) node: String,
+    pub(crate) data_dir: PathBuf,
+    /// The bpffs directory where the program is pinned.
+    pub(crate) pin_dir: PathBuf,
 }
 
 /// A port's state when it was last configured.
@@ -190,17 +208,18 @@ fn link_group_for(node: &str) -> u32 {
 
 impl Devices {
     /// Reads the existing interfaces in this thread's network namespace.
-    pub(crate) fn discover(node: &str) -> io::Result<Self> {
+    pub(crate) fn discover(config: &DeviceConfig) -> io::Result<Self> {
         let mut netlink = Netlink::open()?;
         Ok(Self {
             links: Links::read(&mut netlink)?,
             netlink,
-            link_group: link_group_for(node),
+            link_group: link_group_for(&config.node),
             deletions: DeletionQueue::default(),
             configured_ports: BTreeMap::new(),
             services_link: None,
             nat: nat::Nat::default(),
-            promiscuous: BTreeSet::new(),
+            iptables: iptables::Iptables::default(),
+            cards: cards::Cards::load(config),
         })
     }
 

@@ -23,7 +23,7 @@ mod tables;
 mod tracer;
 mod worker;
 
-use std::{future::pending, io, mem, sync::Arc, time::Duration};
+use std::{future::pending, io, mem, path::Path, sync::Arc, time::Duration};
 
 use metadata_store::Version;
 use photon_records::Informer;
@@ -42,7 +42,7 @@ use crate::{
     budget::Ledger,
     config::{Config, NodeConfig},
     desired_state::DesiredState,
-    devices::{LinkEvents, LinkMonitor, ServiceNamespace},
+    devices::{DeviceConfig, LinkEvents, LinkMonitor, ServiceNamespace},
     editor::Editor,
     encryption,
     flows::{FlowLog, Recorder},
@@ -148,8 +148,10 @@ pub(crate) fn start(
     let recorder = Recorder::new(archive.clone(), guests.subscribe(), plans.clone());
     let uplinks = context.health.condition("uplinks");
     uplinks.ok();
+    // bpffs does not allow dots in names.
+    let pin_dir = Path::new(PIN_DIR).join(name.replace('.', "_"));
     let worker = Worker::new(
-        name,
+        DeviceConfig { node: name, data_dir: config.data_dir.clone(), pin_dir },
         (node.clone(), Announcer::new(verdicts), uplinks),
         (service_namespace.clone(), guests),
         (reports, recorder),

@@ -7,7 +7,9 @@ use rtnetlink::{LinkUnspec, packet_route::RouteNetlinkMessage};
 use uuid::Uuid;
 
 use super::{
-    ConfiguredPort, DeviceError, DeviceSpecs, DeviceState, Devices, OVERLAY, Purpose, SERVICES_LINK, host,
+    ConfiguredPort, DeviceError, DeviceSpecs, DeviceState, Devices, NAT_LINK, OVERLAY, Purpose,
+    SERVICES_LINK, host,
+    iptables::Traffic,
     links::Link,
     namespace::{self, Namespace},
 };
@@ -33,6 +35,10 @@ impl Devices {
         {
             state.errors.insert(Purpose::Services, device_error);
         }
+        let mut traffic = self.traffic();
+        // The cache learns of a new pair's other end only from its event.
+        traffic.has_vips |= !state.vips.is_empty();
+        self.iptables.ensure(traffic);
         match state.local.outsides.get(&NAT_NETWORK) {
             Some(link) => {
                 self.nat.set_forwards(specs.plugs.values().flat_map(|plug| &plug.forwards));
@@ -44,7 +50,7 @@ impl Devices {
                     result.err().map(|error| (Purpose::Uplink(NAT_NETWORK), DeviceError::Nat(error))),
                 );
             }
-            None => self.nat.remove(),
+            None => self.remove_nat(),
         }
         for (vni, index) in &state.local.outsides {
             let vlan = specs.uplinks.get(vni).and_then(|vlan| vlan.vlan.as_ref());
@@ -64,6 +70,24 @@ impl Devices {
             {
                 state.errors.insert(Purpose::Port(*id), device_error);
             }
+        }
+    }
+
+    /// Returns the traffic of the existing interfaces, including those of other nodes in this namespace.
+    fn traffic(&self) -> Traffic {
+        // The name of a port's device can start with `pnb` too.
+        let is_bridge_port = |link: &Link| link.master.is_some() && link.name.starts_with("pnb");
+        Traffic {
+            has_nat: self.links.get_by_name(NAT_LINK).is_some(),
+            has_vips: self.links.all().any(|link| link.name.starts_with("pnh21")),
+            has_bridge_ports: self.links.all().any(is_bridge_port),
+        }
+    }
+
+    /// Leaves the rules alone if they belong to another node in this namespace.
+    fn remove_nat(&mut self) {
+        if self.links.get_by_name(NAT_LINK).is_none_or(|link| link.group == self.link_group) {
+            self.nat.remove();
         }
     }
 
@@ -126,16 +150,18 @@ impl Devices {
         Ok(())
     }
 
-    /// Deletes all our interfaces and waits until they are gone.
+    /// Undoes all changes to the host, and waits until our interfaces are gone.
     pub(crate) fn remove(mut self) -> io::Result<()> {
-        self.nat.remove();
-        self.release_lans(|_| false);
+        self.remove_nat();
+        self.release_cards(|_| false);
         let owned =
             self.links.all().filter(|link| link.group | 1 == self.link_group | 1).map(|link| link.index);
         let owned: BTreeSet<u32> = owned.collect();
         let deleting = self.deletions.deleting.clone();
         owned.difference(&deleting).for_each(|index| self.schedule_deletion(*index));
         self.deletions.wait(self.link_group | 1)?;
+        self.reload()?;
+        self.iptables.ensure(self.traffic());
         Ok(())
     }
 }

@@ -60,6 +60,7 @@ impl Devices {
             self.configured_ports.retain(|id, _| specs.plugs.contains_key(id));
         }
         let mut state = self.collect_state(specs, errors);
+        self.claim_cards(&mut state)?;
         if specs.uplinks.contains_key(&ROUTED_NETWORK) {
             let routes = routes::read(&mut self.netlink)?;
             match self.routed_uplink(&routes, &state.local.outsides) {

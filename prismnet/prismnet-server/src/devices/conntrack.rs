@@ -1,6 +1,9 @@
 //! Deletes entries from the host's connection table, by ctnetlink.
 
-use std::{fs, io, net::SocketAddr};
+use std::{
+    fs, io,
+    net::{IpAddr, SocketAddr},
+};
 
 use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_DUMP};
 
@@ -13,8 +16,11 @@ use super::{
 const CT_GET: u16 = 0x101;
 const CT_DELETE: u16 = 0x102;
 const CTA_TUPLE_ORIG: u16 = 1;
+const CTA_TUPLE_REPLY: u16 = 2;
 const CTA_STATUS: u16 = 3;
+const IPS_SEEN_REPLY: u32 = 1 << 1;
 const IPS_SRC_NAT: u32 = 1 << 4;
+const IPS_DST_NAT: u32 = 1 << 5;
 const CTA_TUPLE_IP: u16 = 1;
 const CTA_TUPLE_PROTO: u16 = 2;
 const CTA_IP_V4_SRC: u16 = 1;
@@ -39,6 +45,16 @@ pub(crate) struct Connection {
     pub(crate) destination: SocketAddr,
 }
 
+/// An entry of the table.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Entry {
+    pub(super) original: Connection,
+    /// The destination after NAT, if that has changed it.
+    pub(super) translated_destination: Option<IpAddr>,
+    pub(super) has_source_nat: bool,
+    pub(super) has_reply: bool,
+}
+
 /// The size of the table; `None` if the host tracks no connections or has no limit.
 pub(crate) fn capacity() -> Option<u32> {
     let text = fs::read_to_string("/proc/sys/net/netfilter/nf_conntrack_max").ok()?;
@@ -47,29 +63,35 @@ pub(crate) fn capacity() -> Option<u32> {
 
 /// Deletes the IPv4 connections that `is_stale` selects.
 pub(crate) fn delete(is_stale: impl Fn(Connection) -> bool) -> io::Result<()> {
-    delete_unless(0, is_stale)
+    delete_entries(|entry| is_stale(entry.original))
 }
 
-/// Like [`delete`], but only among the connections without source NAT.
-pub(super) fn delete_untranslated(is_stale: impl Fn(Connection) -> bool) -> io::Result<()> {
-    delete_unless(IPS_SRC_NAT, is_stale)
-}
-
-fn delete_unless(status_bits: u32, is_stale: impl Fn(Connection) -> bool) -> io::Result<()> {
+/// Like [`delete`], with the state of each connection's NAT.
+pub(super) fn delete_entries(is_stale: impl Fn(Entry) -> bool) -> io::Result<()> {
     let mut netlink = Netlink::netfilter()?;
     let mut stale = Vec::new();
     netlink.request(CT_GET, NLM_F_DUMP, &HEADER, |_, body| {
-        let mut tuple = None;
+        let mut tuple = &[][..];
+        let mut reply = &[][..];
         let mut status = 0;
         for_each_attribute(body.get(HEADER.len()..).unwrap_or_default(), |kind, data| match kind {
-            CTA_TUPLE_ORIG if parse(data).is_some_and(&is_stale) => tuple = Some(data.to_vec()),
+            CTA_TUPLE_ORIG => tuple = data,
+            CTA_TUPLE_REPLY => reply = data,
             CTA_STATUS => status = data.first_chunk().copied().map_or(0, u32::from_be_bytes),
             _ => {}
         });
-        stale.extend(tuple.filter(|_| status & status_bits == 0));
+        let Some(original) = parse(tuple) else { return };
+        let reply = if status & IPS_DST_NAT == 0 { None } else { parse(reply) };
+        let entry = Entry {
+            original,
+            translated_destination: reply.map(|reply| reply.source.ip()),
+            has_source_nat: status & IPS_SRC_NAT != 0,
+            has_reply: status & IPS_SEEN_REPLY != 0,
+        };
+        stale.extend(is_stale(entry).then(|| (tuple.to_vec(), entry)));
     })?;
     // A guest may have reused the ports during the dump.
-    for tuple in stale.iter().filter(|tuple| parse(tuple).is_some_and(&is_stale)) {
+    for (tuple, _) in stale.iter().filter(|(_, entry)| is_stale(*entry)) {
         let length = u16::try_from(4 + tuple.len()).map_err(io::Error::other)?;
         let kind = NLA_F_NESTED | CTA_TUPLE_ORIG;
         let body = [&HEADER[..], &length.to_ne_bytes(), &kind.to_ne_bytes(), tuple].concat();

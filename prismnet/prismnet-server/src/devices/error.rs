@@ -51,10 +51,12 @@ pub(crate) enum DeviceError {
     NoInterface(String, String),
     #[error("the node has no interface configured for the physical network {0}; set node.physical")]
     NoUplink(String),
+    #[error("the node has no interface {0} for a LAN network; name another with: {1}")]
+    NoLanInterface(String, String),
     #[error(
-        "the node has no interface {0} for a LAN network; name another with: photon net update NETWORK --lan NODE=INTERFACE"
+        "the interface {0} of a LAN network is down, and PrismNET raises only cards that the node has never used; raise it in the node's network configuration, or with: ip link set {0} up"
     )]
-    NoLanInterface(String),
+    LanDown(String),
     #[error("another LAN network has the same VLAN on the interface {0}")]
     LanInUse(String),
     #[error("the interface {0} of a LAN network is not an Ethernet interface")]

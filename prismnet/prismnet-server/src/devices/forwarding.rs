@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeSet, fs, io, path::PathBuf};
 
-use nix::libc::RTN_UNICAST;
+use nix::{libc::RTN_UNICAST, net::if_::if_nametoindex};
 
 use super::{links::Link, netlink::Netlink, routes};
 
@@ -51,6 +51,18 @@ impl Forwarding {
     pub(super) fn enable(&self) -> io::Result<()> {
         self.pending.iter().try_for_each(|path| fs::write(path, FOR_NAT))
     }
+}
+
+/// Returns the interfaces at which PrismNET has enabled forwarding, with or without routes.
+pub(super) fn enabled_interfaces() -> io::Result<BTreeSet<u32>> {
+    let mut interfaces = BTreeSet::new();
+    for entry in fs::read_dir(SETTINGS)? {
+        let entry = entry?;
+        if fs::read_to_string(entry.path().join("forwarding")).is_ok_and(|value| value == FOR_NAT) {
+            interfaces.extend(if_nametoindex(entry.file_name().as_os_str()).ok());
+        }
+    }
+    Ok(interfaces)
 }
 
 /// Disables forwarding wherever PrismNET enabled it.

@@ -1,6 +1,7 @@
 //! Connects LAN networks to the node's interfaces.
 //!
-//! A card, bond or VLAN interface is only made promiscuous. A bridge gets one more port, from a veth pair.
+//! The program attaches directly to a card, bond or VLAN interface, which `cards` prepares. A bridge gets one
+//! more port, from a veth pair.
 
 use std::{collections::BTreeMap, fs, io};
 
@@ -16,7 +17,7 @@ use rtnetlink::{
 
 use super::{
     DeviceError, DeviceErrors, DeviceSpecs, DeviceState, Devices, Purpose, create, links::Link,
-    netlink::ignore_enodev, steps::LinkSpec,
+    steps::LinkSpec,
 };
 
 /// A bridge takes the lowest MAC address of its ports, so ours has the highest.
@@ -36,6 +37,8 @@ pub(crate) struct LanSpec {
     pub(crate) vlan: Option<u16>,
     /// The name of our end of the veth pair, if the interface is a bridge.
     patch: String,
+    /// The command that names another interface.
+    fix: String,
 }
 
 /// Where a LAN network's frames enter and leave the node.
@@ -48,8 +51,8 @@ pub(crate) struct LanLink {
 }
 
 impl LanSpec {
-    pub(crate) fn new(vni: Vni, interface: String, vlan: Option<u16>) -> Self {
-        Self { interface, vlan, patch: format!("pnl{vni:08x}") }
+    pub(crate) fn new(vni: Vni, interface: String, vlan: Option<u16>, fix: String) -> Self {
+        Self { interface, vlan, patch: format!("pnl{vni:08x}"), fix }
     }
 
     fn bridge_port(&self) -> String {
@@ -126,7 +129,7 @@ impl Devices {
         for (vni, spec) in &specs.lans {
             let purpose = Purpose::Uplink(*vni);
             let Some(link) = self.lan_interface(spec) else {
-                errors.insert(purpose, DeviceError::NoLanInterface(spec.interface.clone()));
+                errors.insert(purpose, DeviceError::NoLanInterface(spec.interface.clone(), spec.fix.clone()));
                 continue;
             };
             if segments.contains(&(link.index, spec.vlan)) {
@@ -145,39 +148,31 @@ impl Devices {
         lans
     }
 
-    /// Lets the LANs' interfaces receive the guests' frames, and reverts that for those no longer in use.
+    /// Lets the LANs' interfaces receive the guests' frames, and restores those no longer in use.
     pub(super) fn activate_lans(&mut self, state: &mut DeviceState) {
         for (vni, lan) in &state.lans {
             let Some(link) = self.links.get(lan.interface).cloned() else { continue };
-            if let Err(error) = self.activate_lan(&link) {
-                state.errors.insert(Purpose::Uplink(*vni), DeviceError::Configure(link.name, error));
-            }
+            let result = match lan.bridge {
+                Some(bridge) => self.activate_patch(&link, bridge),
+                None => self.activate_card(&link),
+            };
+            state.errors.extend(result.err().map(|error| (Purpose::Uplink(*vni), error)));
         }
-        self.release_lans(|index| state.lans.values().any(|lan| lan.interface == index));
+        self.release_cards(|index| state.lans.values().any(|lan| lan.interface == index));
     }
 
-    fn activate_lan(&mut self, link: &Link) -> io::Result<()> {
-        self.promiscuous.insert(link.index);
-        if link.is_up && link.is_promiscuous {
-            return Ok(());
+    fn activate_patch(&mut self, patch: &Link, bridge: u32) -> Result<(), DeviceError> {
+        if !patch.is_up || !patch.is_promiscuous {
+            // The node must not take an address from the guests' LAN. The kernel may have no IPv6.
+            drop(fs::write(format!("/proc/sys/net/ipv6/conf/{}/accept_ra", patch.name), "0"));
+            let message = LinkUnspec::new_with_ifindex(patch.index).promiscuous(true).up().build();
+            let result = self.netlink.execute(RouteNetlinkMessage::SetLink(message), 0);
+            result.map_err(|error| DeviceError::Configure(patch.name.clone(), error))?;
+            self.links.put(Link { is_up: true, is_promiscuous: true, ..patch.clone() });
         }
-        if !link.is_up {
-            // A card that was unused must not take an address from the guests' LAN.
-            drop(fs::write(format!("/proc/sys/net/ipv6/conf/{}/accept_ra", link.name), "0"));
-        }
-        let message = LinkUnspec::new_with_ifindex(link.index).promiscuous(true).up().build();
-        self.netlink.execute(RouteNetlinkMessage::SetLink(message), 0)?;
-        self.links.put(Link { is_up: true, is_promiscuous: true, ..link.clone() });
-        Ok(())
-    }
-
-    pub(super) fn release_lans(&mut self, is_needed: impl Fn(u32) -> bool) {
-        for index in self.promiscuous.extract_if(.., |index| !is_needed(*index)) {
-            let message = LinkUnspec::new_with_ifindex(index).promiscuous(false).build();
-            if let Err(error) = ignore_enodev(self.netlink.execute(RouteNetlinkMessage::SetLink(message), 0))
-            {
-                tracing::warn!(index, %error, "an interface stays in promiscuous mode");
-            }
+        match self.links.get(bridge) {
+            Some(bridge) if !bridge.is_up => Err(DeviceError::LanDown(bridge.name.clone())),
+            _ => Ok(()),
         }
     }
 }

@@ -15,7 +15,10 @@ use rtnetlink::{
     },
 };
 
-use super::netlink::{Netlink, for_each_attribute, parse_u32};
+use super::{
+    marks,
+    netlink::{Netlink, for_each_attribute, parse_u32},
+};
 
 const RTM_NEWLINK: u16 = 16;
 const RTM_DELLINK: u16 = 17;
@@ -27,7 +30,10 @@ const IFLA_MTU: u16 = 4;
 const IFLA_LINK: u16 = 5;
 const IFLA_MASTER: u16 = 10;
 const IFLA_LINKINFO: u16 = 18;
+const IFLA_STATS64: u16 = 23;
 const IFLA_GROUP: u16 = 27;
+const IFLA_LINK_NETNSID: u16 = 37;
+const IFLA_PROP_LIST: u16 = 52;
 const IFLA_INFO_KIND: u16 = 1;
 const IFLA_INFO_DATA: u16 = 2;
 const IFLA_VLAN_ID: u16 = 1;
@@ -53,6 +59,10 @@ pub(super) struct Link {
     /// The bridge or bond that it is a member of.
     pub(super) master: Option<u32>,
     pub(super) vxlan_port: Option<u16>,
+    /// `peer_or_parent` is in another network namespace.
+    pub(super) is_linked_elsewhere: bool,
+    /// The alternative names that are [`marks`].
+    pub(super) marks: Vec<String>,
 }
 
 /// Accumulated link notifications.
@@ -87,6 +97,10 @@ impl Link {
             IFLA_LINK => link.peer_or_parent = parse_u32(data),
             IFLA_MASTER => link.master = parse_u32(data),
             IFLA_GROUP => link.group = parse_u32(data).unwrap_or_default(),
+            IFLA_LINK_NETNSID => link.is_linked_elsewhere = true,
+            IFLA_PROP_LIST => for_each_attribute(data, |_, name| {
+                link.marks.extend(name.starts_with(marks::PREFIX.as_bytes()).then(|| parse_string(name)));
+            }),
             IFLA_LINKINFO => for_each_attribute(data, |part, data| {
                 if part == IFLA_INFO_KIND {
                     link.kind = parse_string(data);
@@ -107,6 +121,26 @@ impl Link {
             _ => {}
         });
         Some(link)
+    }
+
+    /// Returns the interface on which this one is stacked, as a VLAN interface is.
+    pub(super) fn parent(&self) -> Option<u32> {
+        self.peer_or_parent.filter(|_| self.kind != "veth" && !self.is_linked_elsewhere)
+    }
+
+    /// Queries how many packets an interface has sent since it appeared.
+    pub(super) fn sent_packets(netlink: &mut Netlink, index: u32) -> io::Result<u64> {
+        let request = RouteNetlinkMessage::GetLink(LinkUnspec::new_with_ifindex(index).build());
+        let mut packets = None;
+        netlink.query(request, NLM_F_ACK, |_, body| {
+            for_each_attribute(body.get(HEAD_BYTES..).unwrap_or_default(), |kind, data| {
+                if kind == IFLA_STATS64 {
+                    // The second counter of `struct rtnl_link_stats64`.
+                    packets = data.as_chunks().0.get(1).copied().map(u64::from_ne_bytes);
+                }
+            });
+        })?;
+        packets.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     /// Queries an interface by name.

@@ -6,12 +6,12 @@
 //!
 //! Guests get no source ports below 1024, except for [`PrivilegedTraffic`].
 
+mod connections;
+
 use std::{
     collections::BTreeSet,
-    env, io,
+    io,
     ops::RangeInclusive,
-    path::PathBuf,
-    process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
@@ -19,7 +19,9 @@ use ipnet::IpNet;
 use prismnet_fabric::reserved::NAT_NETWORK;
 
 use super::{
-    Devices, INTERNAL_MTU, addressing, conntrack,
+    Devices, INTERNAL_MTU, addressing,
+    command::run,
+    conntrack,
     forwarding::{self, Forwarding},
     host,
     netlink::Netlink,
@@ -49,12 +51,25 @@ pub(super) struct Nat {
     restricted: BTreeSet<u32>,
     /// The installed rules, and how `nft` lists them.
     rules: String,
-    listing: Vec<u8>,
+    listing: String,
     privileged: Vec<PrivilegedTraffic>,
     /// The ports that lead to local guests.
     forwards: Vec<ForwardRecord>,
     /// `privileged` or `forwards` has changed since the last successful check.
     is_outdated: bool,
+    /// The connection table may have entries from before the rules last changed.
+    has_stale_connections: bool,
+    removal: Removal,
+}
+
+/// How far the rules and settings are known to be gone.
+#[derive(Debug, Default)]
+enum Removal {
+    /// They may exist. At the start, an earlier process may have left them.
+    #[default]
+    Pending,
+    FailedAt(Instant),
+    Done,
 }
 
 impl Devices {
@@ -83,8 +98,12 @@ impl Nat {
         if is_recent && !self.is_outdated {
             return Ok(());
         }
+        self.removal = Removal::Pending;
         let host_end = hosts::interface_index(NAT_NETWORK);
         host::configure(netlink, host_end, IpNet::new_assert(NAT_HOST, 30), INTERNAL_MTU)?;
+        if self.last_check.is_none() {
+            self.restricted = forwarding::enabled_interfaces()?;
+        }
         self.restricted.insert(host_end);
         let forwarding = Forwarding::find(netlink, &self.restricted)?;
         let rules =
@@ -92,19 +111,16 @@ impl Nat {
         let is_intact = run("nft", &[LIST]).is_ok_and(|listing| listing == self.listing);
         if !is_intact || rules != self.rules {
             run("nft", &[&rules])?;
+            self.has_stale_connections = true;
             self.rules = rules;
             self.listing = run("nft", &[LIST])?;
-            if let Err(error) = forget_untranslated(netlink) {
-                tracing::warn!(%error, "could not remove untranslated connections");
-            }
         }
         forwarding.enable()?;
         self.restricted = forwarding.interfaces;
-        // Docker and ufw set the iptables `FORWARD` policy to drop. Failure is harmless: without working
-        // iptables, no such policy applies.
-        for direction in ["-i", "-o"] {
-            if let Err(error) = iptables("-C", direction).or_else(|_missing| iptables("-A", direction)) {
-                tracing::debug!(%error, "could not add the iptables rule for NAT");
+        if self.has_stale_connections {
+            match self.forget_stale_connections(netlink) {
+                Ok(()) => self.has_stale_connections = false,
+                Err(error) => tracing::warn!(%error, "could not remove outdated connections"),
             }
         }
         self.last_check = Some((link, Instant::now()));
@@ -112,26 +128,44 @@ impl Nat {
         Ok(())
     }
 
-    /// Disables forwarding, and then removes the rules that restrict it. After a failure, the next call tries again.
-    pub(super) fn remove(&mut self) {
-        self.last_check = None;
-        if !self.rules.is_empty() && forwarding::disable().is_ok() {
-            self.rules.clear();
-            // Ignore errors: leftover rules match no packet.
-            drop(run("nft", &["delete table ip prismnet"]));
-            drop(iptables("-D", "-i"));
-            drop(iptables("-D", "-o"));
-        }
+    fn forget_stale_connections(&self, netlink: &mut Netlink) -> io::Result<()> {
+        let local = addressing::all_addresses(netlink)?.into_keys().collect();
+        conntrack::delete_entries(|entry| connections::is_stale(entry, &local, &self.forwards))
     }
-}
 
-/// Deletes the forwarded connections that began while the rules were missing. The kernel decides on NAT only
-/// at a connection's first packet.
-fn forget_untranslated(netlink: &mut Netlink) -> io::Result<()> {
-    let local = addressing::all_addresses(netlink)?;
-    conntrack::delete_untranslated(|connection| {
-        connection.source.ip() == NAT_GUESTS && !local.contains_key(&connection.destination.ip())
-    })
+    /// Removes the rules and settings, also those of an earlier process. A later call repeats a failed attempt.
+    pub(super) fn remove(&mut self) {
+        match self.removal {
+            Removal::Done => return,
+            Removal::FailedAt(time) if time.elapsed() < CHECK_INTERVAL => return,
+            Removal::Pending | Removal::FailedAt(_) => {}
+        }
+        self.last_check = None;
+        self.removal = match self.uninstall() {
+            Ok(()) => Removal::Done,
+            Err(error) => {
+                tracing::warn!(%error, "could not remove the rules for NAT");
+                Removal::FailedAt(Instant::now())
+            }
+        };
+    }
+
+    fn uninstall(&mut self) -> io::Result<()> {
+        // The rules restrict forwarding, so they go second.
+        forwarding::disable()?;
+        // If `nft` or the kernel's support is missing, there is no table.
+        let tables = run("nft", &["list tables ip"]).unwrap_or_default();
+        if !self.rules.is_empty() || tables.lines().any(|line| line == "table ip prismnet") {
+            run("nft", &["add table ip prismnet; delete table ip prismnet"])?;
+            self.rules.clear();
+            self.has_stale_connections = true;
+        }
+        if self.has_stale_connections {
+            conntrack::delete_entries(connections::involves_guests)?;
+            self.has_stale_connections = false;
+        }
+        Ok(())
+    }
 }
 
 /// Builds the nftables ruleset, which masquerades guests' traffic and drops these packets:
@@ -157,9 +191,28 @@ fn ruleset(vxlan_port: u16, restricted: &BTreeSet<u32>, privileged: &[Privileged
          add rule ip prismnet forward oif {host_end} ct status dnat accept; \
          add rule ip prismnet forward oif {host_end} drop"
     );
-    for interface in restricted.iter().filter(|interface| **interface != host_end) {
+    rules += &restriction_rules(restricted.iter().filter(|interface| **interface != host_end));
+    rules
+}
+
+/// Builds the rules that keep the node from routing between the interfaces that forward only for NAT.
+///
+/// Docker may start while no process maintains these rules. Its bridges are then not among the interfaces, so
+/// their replies and published ports pass.
+fn restriction_rules<'a>(interfaces: impl Iterator<Item = &'a u32>) -> String {
+    let interfaces: Vec<String> = interfaces.map(ToString::to_string).collect();
+    if interfaces.is_empty() {
+        return String::new();
+    }
+    let prefix = "; add rule ip prismnet forward";
+    let set = interfaces.join(", ");
+    let mut rules = format!(
+        "{prefix} oif != {{ {set} }} ct state established,related accept\
+         {prefix} oif != {{ {set} }} ct status dnat accept"
+    );
+    for interface in interfaces {
         // With br_netfilter, bridged frames pass this hook too; they leave by the same bridge.
-        rules += &format!("; add rule ip prismnet forward iif {interface} oif != {interface} drop");
+        rules += &format!("{prefix} iif {interface} oif != {interface} drop");
     }
     rules
 }
@@ -223,26 +276,6 @@ fn port_range(ports: &RangeInclusive<u16>) -> String {
     let first = ports.start();
     let last = ports.end();
     if first == last { first.to_string() } else { format!("{first}-{last}") }
-}
-
-fn iptables(command: &str, direction: &str) -> io::Result<Vec<u8>> {
-    let interface = host::name(hosts::interface_index(NAT_NETWORK));
-    run("iptables", &["-w", "1", command, "FORWARD", direction, &interface, "-j", "ACCEPT"])
-}
-
-fn run(program: &str, arguments: &[&str]) -> io::Result<Vec<u8>> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let dirs = env::split_paths(&path).chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
-    let file = dirs.map(|dir| dir.join(program)).find(|file| file.is_file());
-    let file = file.ok_or_else(|| io::Error::other(format!("{program} is not installed")))?;
-    let output = Command::new(file).args(arguments).stdin(Stdio::null()).output()?;
-    match output.status.success() {
-        true => Ok(output.stdout),
-        false => Err(io::Error::other(format!(
-            "{program}: {}",
-            String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default()
-        ))),
-    }
 }
 
 #[cfg(test)]

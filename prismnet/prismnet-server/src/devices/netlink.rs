@@ -159,7 +159,7 @@ pub(super) fn parse_u32(data: &[u8]) -> Option<u32> {
 }
 
 /// Calls `read` with each attribute's type, without its flag bits, and payload.
-pub(super) fn for_each_attribute(mut attributes: &[u8], mut read: impl FnMut(u16, &[u8])) {
+pub(super) fn for_each_attribute<'a>(mut attributes: &'a [u8], mut read: impl FnMut(u16, &'a [u8])) {
     // Check for the end first, because the parser's error allocates.
     while !attributes.is_empty()
         && let Ok(attribute) = NlaBuffer::new(attributes)

@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// Runs `work` in a new, empty network namespace.
-fn in_new_namespace(work: impl FnOnce() + Send + 'static) {
+pub(super) fn in_new_namespace(work: impl FnOnce() + Send + 'static) {
     let worker = thread::spawn(|| {
         unshare(CloneFlags::CLONE_NEWNET).unwrap();
         work();
@@ -62,6 +62,13 @@ fn guest() -> Guest {
     }
 }
 
+fn discover() -> Devices {
+    // Without LAN networks, nothing is written.
+    let dir = PathBuf::from("/nonexistent");
+    let config = DeviceConfig { node: "host-1".to_owned(), data_dir: dir.clone(), pin_dir: dir };
+    Devices::discover(&config).unwrap()
+}
+
 /// A node with one port, whose address is 10.0.0.5.
 struct TestNode {
     cloud: Cloud,
@@ -74,7 +81,7 @@ impl TestNode {
     fn new() -> Self {
         let mut cloud = Cloud::new();
         let network = cloud.add_network(1, "10.0.0.0/24");
-        Self { cloud, network, port: Uuid::now_v7(), devices: Devices::discover("host-1").unwrap() }
+        Self { cloud, network, port: Uuid::now_v7(), devices: discover() }
     }
 
     /// Binds the port and returns the resulting device state.
@@ -163,7 +170,7 @@ fn port_moves_between_namespaces_and_reports_missing_one() {
         assert!(guest_interface(&first).is_none() && guest_interface(&second).is_some());
         // A new process reuses the existing interface.
         let index = guest_interface(&second).unwrap().0.index;
-        host.devices = Devices::discover("host-1").unwrap();
+        host.devices = discover();
         assert!(host.reconcile().errors.is_empty());
         assert_eq!(guest_interface(&second).unwrap().0.index, index);
         let missing =

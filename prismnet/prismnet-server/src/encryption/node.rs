@@ -16,6 +16,8 @@ pub(super) struct Node {
     routing: Routing,
     /// The mode whose interface, routes and rules may exist.
     installed: Mode,
+    /// An earlier process may have had another address.
+    may_have_obsolete_rules: bool,
     /// True once the firewall rules have been written.
     pub(super) is_filtered: bool,
     /// The last known status. It stays after an error, so that peers keep this node's key.
@@ -30,6 +32,7 @@ impl Node {
             routing: Routing::new(tunnel.name.clone(), address, vxlan_port),
             tunnel,
             installed: Mode::Off,
+            may_have_obsolete_rules: true,
             is_filtered: false,
             status: TunnelStatus::default(),
         }
@@ -80,6 +83,11 @@ impl Node {
     async fn connect(&mut self, config: &TunnelConfig) -> io::Result<()> {
         let private_key = self.files.private_key().await?;
         self.status = self.tunnel.ensure(config, &private_key).await?;
-        self.routing.ensure_route().await
+        self.routing.ensure_route().await?;
+        if self.may_have_obsolete_rules {
+            self.routing.remove_obsolete().await?;
+            self.may_have_obsolete_rules = false;
+        }
+        Ok(())
     }
 }

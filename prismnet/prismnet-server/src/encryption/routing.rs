@@ -63,7 +63,25 @@ impl Routing {
         tolerate(self.ip("rule flush").await, missing)?;
         // This fails if the table was never created. Without the rules, its routes have no effect.
         drop(self.ip("route flush").await);
+        self.remove_other_family().await;
         Ok(())
+    }
+
+    /// Removes the rules and routes that served the node's earlier addresses.
+    pub(super) async fn remove_obsolete(&self) -> io::Result<()> {
+        self.remove_other_family().await;
+        let listing = self.ip("rule list").await?;
+        for source in rule_sources(&listing).filter(|source| *source != self.address) {
+            self.ip(&format!("rule delete priority {RULE_PRIORITY} from {source}")).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove_other_family(&self) {
+        for command in ["rule flush", "route flush"] {
+            // This fails if the kernel lacks the family, or the table was never created.
+            drop(ip(!self.address.is_ipv4(), command).await);
+        }
     }
 
     /// Packets from the VXLAN port are dropped too: a local UDP service would send its reply to such a
@@ -103,7 +121,16 @@ impl Routing {
     }
 
     async fn ip(&self, command: &str) -> io::Result<String> {
-        let family = if self.address.is_ipv4() { "-4" } else { "-6" };
-        run("ip", &format!("{family} {command} table {ROUTE_TABLE} protocol kernel")).await
+        ip(self.address.is_ipv4(), command).await
     }
+}
+
+async fn ip(is_ipv4: bool, command: &str) -> io::Result<String> {
+    let family = if is_ipv4 { "-4" } else { "-6" };
+    run("ip", &format!("{family} {command} table {ROUTE_TABLE} protocol kernel")).await
+}
+
+/// Parses lines such as `8: from 192.0.2.1 ipproto udp sport 4789 lookup 20558`.
+fn rule_sources(listing: &str) -> impl Iterator<Item = IpAddr> {
+    listing.lines().filter_map(|line| line.split_whitespace().nth(2)?.parse().ok())
 }

@@ -1,7 +1,4 @@
-//! Admits PrismNET's traffic in ufw, other iptables rulesets and firewalld.
-//!
-//! Input is accepted only on load balancers' links (`pnh21…`), where the program passes nothing but packets
-//! for that balancer's sockets. Input on the NAT link stays subject to the operator's rules.
+//! Admits PrismNET's traffic in firewalld.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -22,7 +19,6 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// On a busy host, one call of `firewall-cmd` can take over ten seconds. A retry repeats all of them.
 const FIREWALLD_TIMEOUT: Duration = Duration::from_secs(60);
 const FIREWALLD_RETRY_DELAY: Duration = Duration::from_secs(30);
-const VIP_RULE: &str = "INPUT -i pnh21+ -j ACCEPT";
 
 /// firewalld's own table may be locked, so it is configured through its API, permanently. That needs root:
 /// the systemd unit runs the same commands before it drops privileges. The policy's late priority lets the
@@ -44,38 +40,22 @@ const GUARD_CHAIN: &str = "ip prismnet_guard forward";
 
 #[derive(Debug, Default)]
 pub(super) struct Firewall {
-    /// Whether the iptables rule may exist.
-    has_vip_rule: bool,
     firewalld_tried_at: Option<Instant>,
 }
 
 impl Firewall {
     pub(super) async fn run(mut self, mut plans: watch::Receiver<Arc<Plan>>) {
-        let needs = |plan: &Plan| (host_links(plan).any(|link| link.is_vip()), has_nat(plan));
+        let needs_rules = |plan: &Plan| has_nat(plan) || host_links(plan).any(|link| link.is_vip());
         loop {
-            let (has_vips, has_nat) = needs(&plans.borrow());
-            // Without iptables there is no rule to override. The probes report any other consequence.
-            if let Err(error) = self.ensure_iptables(has_vips).await {
-                tracing::debug!(%error, "could not update the iptables rule for load balancers");
-            }
-            if let Err(error) = self.ensure_firewalld(has_vips || has_nat).await {
+            let is_needed = needs_rules(&plans.borrow());
+            if let Err(error) = self.ensure_firewalld(is_needed).await {
                 tracing::warn!(%error, "could not configure firewalld");
             }
-            let change = plans.wait_for(|plan| needs(plan) != (has_vips, has_nat));
+            let change = plans.wait_for(|plan| needs_rules(plan) != is_needed);
             if matches!(timeout_at(next_tick(INTERVAL).deadline(), change).await, Ok(Err(_))) {
                 return;
             }
         }
-    }
-
-    async fn ensure_iptables(&mut self, has_vips: bool) -> io::Result<()> {
-        let had_rule = std::mem::replace(&mut self.has_vip_rule, has_vips);
-        if has_vips && iptables("--check").await.is_err() {
-            iptables("--insert").await?;
-        } else if had_rule && !has_vips {
-            iptables("--delete").await?;
-        }
-        Ok(())
     }
 
     async fn ensure_firewalld(&mut self, is_needed: bool) -> io::Result<()> {
@@ -102,10 +82,6 @@ impl Firewall {
         }
         Ok(())
     }
-}
-
-async fn iptables(command: &str) -> io::Result<String> {
-    run("iptables", &format!("--wait 1 {command} {VIP_RULE}")).await
 }
 
 #[cfg(test)]

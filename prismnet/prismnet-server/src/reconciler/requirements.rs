@@ -56,7 +56,18 @@ fn lan_spec(plan: &Plan, topology: &Topology) -> Option<LanSpec> {
     {
         interface = uplink;
     }
-    Some(LanSpec::new(topology.vni, interface.to_owned(), lan.vlan))
+    Some(LanSpec::new(topology.vni, interface.to_owned(), lan.vlan, lan_fix(plan, lan)))
+}
+
+/// Returns the command that names this node's interface. It repeats the other entries, because `--lan` replaces
+/// the list.
+fn lan_fix(plan: &Plan, lan: &LanRecord) -> String {
+    let node = plan.node();
+    let others = plan.nodes().filter(|other| *other != node);
+    let others = others.filter_map(|other| Some(format!("{other}={}", lan.nodes.get(other)?)));
+    let mut entries: Vec<String> = lan.interface.iter().cloned().chain(others).collect();
+    entries.push(format!("{node}=INTERFACE"));
+    format!("photon net update NETWORK --lan {}", entries.join(","))
 }
 
 /// Returns the local ports that have failed, each with the reason.
@@ -82,13 +93,10 @@ pub(super) fn failures(plan: &Plan, errors: &DeviceErrors) -> BTreeMap<Uuid, Str
         let Some(lan) = &topology.lan else { continue };
         let guests = net.plugs.iter().filter(|(_, plug)| !matches!(plug.attachment, PlugRecord::Host { .. }));
         let (connected, reason) = match lan.interface_of(plan.node()) {
-            Some(_) => (LAN_PORTS_MAX, "the LAN network has too many ports on this node"),
-            None => (
-                0,
-                "this node is not on the LAN; add it with: photon net update NETWORK --lan NODE=INTERFACE",
-            ),
+            Some(_) => (LAN_PORTS_MAX, "the LAN network has too many ports on this node".to_owned()),
+            None => (0, format!("this node is not on the LAN; add it with: {}", lan_fix(plan, lan))),
         };
-        failures.extend(guests.skip(connected).map(|(id, _)| (*id, reason.to_owned())));
+        failures.extend(guests.skip(connected).map(|(id, _)| (*id, reason.clone())));
     }
     failures
 }

@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
     panic::resume_unwind,
-    path::{Path, PathBuf},
+    path::Path,
     sync::Arc,
     thread,
     time::{Duration, Instant},
@@ -32,7 +32,9 @@ use super::{
 };
 use crate::{
     config::NodeConfig,
-    devices::{DeviceErrors, DeviceSpecs, DeviceState, Devices, LinkEvents, Purpose, ServiceNamespace},
+    devices::{
+        DeviceConfig, DeviceErrors, DeviceSpecs, DeviceState, Devices, LinkEvents, Purpose, ServiceNamespace,
+    },
     flows::Recorder,
     metadata::records::PlugRecord,
     plan::Plan,
@@ -53,9 +55,7 @@ const EXPIRY_FAILING: &str = "some ended connections cannot be removed, and coun
 /// Applies plans to the kernel.
 #[derive(Debug)]
 pub(super) struct Worker {
-    node_name: String,
-    /// The bpffs directory where the program is pinned.
-    pin_dir: PathBuf,
+    host: DeviceConfig,
     config: NodeConfig,
     announcer: Announcer,
     /// The health of the uplinks, shown by `photon status`.
@@ -103,18 +103,15 @@ enum ReconcileError {
 
 impl Worker {
     pub(super) fn new(
-        node_name: String,
+        host: DeviceConfig,
         (config, announcer, condition): (NodeConfig, Announcer, Condition),
         (service_namespace, guests): (Option<Arc<ServiceNamespace>>, watch::Sender<Arc<GuestDirectory>>),
         (reports, recorder): (StatusReporter, Recorder),
         drops: DropCounters,
         isolator: Isolator,
     ) -> Self {
-        // bpffs does not allow dots in names.
-        let pin_dir = PathBuf::from(super::PIN_DIR).join(node_name.replace('.', "_"));
         Self {
-            node_name,
-            pin_dir,
+            host,
             config,
             announcer,
             condition,
@@ -229,7 +226,7 @@ impl Worker {
             Some(settled) => settled,
             None => self.reconcile_devices(link_events, is_due).inspect_err(|_error| self.devices = None)?,
         };
-        self.isolator.update(&self.node_name, &self.config, plan, &device_state, is_settled);
+        self.isolator.update(&self.host.node, &self.config, plan, &device_state, is_settled);
         let privileged = &self.isolator.privileged;
         let has_new_nat = self.devices.as_mut().is_some_and(|devices| devices.set_privileged(privileged));
         let is_settled = is_settled && !has_new_nat;
@@ -309,7 +306,7 @@ impl Worker {
 
     fn reconcile_devices(&mut self, link_events: LinkEvents, is_due: bool) -> io::Result<DeviceState> {
         if self.devices.is_none() {
-            self.devices = Some(Devices::discover(&self.node_name)?);
+            self.devices = Some(Devices::discover(&self.host)?);
         }
         let Some(devices) = &mut self.devices else { return Ok(DeviceState::default()) };
         devices.apply_events(link_events)?;
@@ -329,7 +326,7 @@ impl Worker {
         {
             return Err(ReconcileError::RecentLoadFailure(message.clone()));
         }
-        let mut result = open_kernel(&self.pin_dir).map_err(ReconcileError::Kernel);
+        let mut result = open_kernel(&self.host.pin_dir).map_err(ReconcileError::Kernel);
         if let Ok(kernel) = &mut result {
             self.recorder.start(kernel);
         }
@@ -369,7 +366,7 @@ impl Worker {
             tracing::warn!(error = %chain(&error), "could not unload the eBPF program");
         }
         // Removal may fail, because other nodes can have pins in the same parent directory.
-        for dir in self.pin_dir.ancestors().take(2) {
+        for dir in self.host.pin_dir.ancestors().take(2) {
             drop(fs::remove_dir(dir));
         }
     }

@@ -49,6 +49,14 @@ eventually ask b 192.168.1.10:8000
 cp /usr/share/ufw/iptables/*.rules /usr/share/ufw/ufw.conf /etc/ufw
 ufw --force enable
 check_paths
+# Its routing rules apply to forwarded ports, although it started after PrismNET.
+photon net group allow default tcp:80 --from 192.168.1.20/32
+photon net forward add a 8080:80
+eventually ask pc 192.168.1.10:8080
+ufw route deny from 192.168.1.20
+eventually fails ask pc 192.168.1.10:8080
+ufw route delete deny from 192.168.1.20
+photon net forward remove a 8080
 ufw reload
 check_paths
 /lib/ufw/ufw-init flush-all
