@@ -126,10 +126,13 @@ pub(crate) fn resume(data_dir: &Path) {
 /// Returns each running guest's ID and the PID of its guard, the parent process that holds a lock in the
 /// guest's directory.
 fn guards(data_dir: &Path) -> Vec<(PathBuf, Pid)> {
-    let guard = |entry: fs::DirEntry| {
-        let lock = File::open(entry.path().join("guard")).ok()?;
-        let holder = fcntl_getlk(&lock, &Flock::from(FlockType::WriteLock)).ok()??;
-        Some((entry.file_name().into(), holder.pid?))
-    };
+    let guard =
+        |entry: fs::DirEntry| Some((entry.file_name().into(), lock_holder(&entry.path().join("guard"))?));
     fs::read_dir(data_dir.join("guests")).into_iter().flatten().flatten().filter_map(guard).collect()
+}
+
+/// Returns the process that has locked a file.
+pub(crate) fn lock_holder(file: &Path) -> Option<Pid> {
+    let lock = File::open(file).ok()?;
+    fcntl_getlk(&lock, &Flock::from(FlockType::WriteLock)).ok()??.pid
 }

@@ -4,15 +4,19 @@
 //! - Nothing changes before the user has confirmed.
 //! - The command can be repeated after a failure: the files that identify the node are deleted last.
 
+mod cards;
 mod firewall;
 mod guest_state;
 mod kernel;
+mod links;
 mod purge;
 mod running;
 
 use std::{
     fs::File,
     path::{Path, PathBuf},
+    thread::sleep,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result, ensure};
@@ -28,6 +32,8 @@ use crate::{deployment, files, guests, install, paths::Paths, plan, stop};
 
 /// Any of these files marks a node's data directory, even if its first start or its restore failed.
 const MARKER_FILES: [&str; 3] = ["unfinished-recovery", "machine.json", "nodes"];
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Arguments of `photon uninstall`.
 #[derive(Debug, Default, Args)]
@@ -165,6 +171,18 @@ fn list_dir(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut paths: Vec<_> = entries.with_context(|| format!("{} cannot be read", dir.display()))?;
     paths.sort();
     Ok(paths)
+}
+
+/// Returns whether the condition became true in time.
+fn wait_until(timeout: Duration, condition: impl Fn() -> bool) -> bool {
+    let started = Instant::now();
+    while !condition() {
+        if started.elapsed() >= timeout {
+            return false;
+        }
+        sleep(POLL_INTERVAL);
+    }
+    true
 }
 
 fn file_name(path: &Path) -> &str {

@@ -95,7 +95,7 @@ TemporaryFileSystem=/run/wireguard:mode=1777
 # For eBPF maps; kernels before 5.11 count them as locked memory.
 LimitMEMLOCK=infinity
 # The eBPF program stays pinned here while the service is stopped.
-ExecStartPre=+/bin/sh -c 'chmod 711 /sys/fs/bpf && install -d -o photon -m 700 /sys/fs/bpf/prismnet'
+ExecStartPre=+/bin/sh -c 'chmod go+x /sys/fs/bpf && install -d -o photon -m 700 /sys/fs/bpf/prismnet'
 # Once, if firewalld is running: admit NAT and load balancers' subnet addresses.
 ExecStartPre=-+/bin/sh -ec 'firewall-cmd -q --state 2> /dev/null || exit 0; \\
   firewall-cmd -q --zone trusted --query-interface pnh21+ && exit 0; \\

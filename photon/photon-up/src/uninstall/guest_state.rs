@@ -1,31 +1,36 @@
-//! Removes the guests that have outlived PlasmaVMC, with their cgroups and their lease.
+//! Removes the processes that have outlived PlasmaVMC, with their cgroups and their lease: guests, their TPMs,
+//! and the daemons that export disk replicas.
 
 use std::{
     fs,
     io::ErrorKind,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
-    thread::sleep,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 
-use super::{file_name, list_dir};
+use super::{file_name, list_dir, running, wait_until};
 use crate::guests;
 
+const LEASE_DIR: &str = "/dev/shm/plasmavmc";
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) fn remove(data_dir: &Path) -> Result<()> {
     let Ok(metadata) = data_dir.metadata() else { return Ok(()) };
+    let guest_dirs = [list_dir(&data_dir.join("guests"))?, list_dir(&data_dir.join("exports"))?].concat();
+    let pids = processes(&guest_dirs);
     guests::power_off(data_dir);
-    wait_for_exit(|| guests::count(data_dir) == 0)?;
-    let guest_dirs = list_dir(&data_dir.join("guests"))?;
+    for pid in processes(&guest_dirs) {
+        // The process may have exited meanwhile.
+        let _killed = kill_process(pid, Signal::KILL);
+    }
+    wait_for_exit(|| pids.iter().all(|pid| running::has_exited(pid.as_raw_pid().cast_unsigned())))?;
     for parent in parent_cgroups(Path::new("/sys/fs/cgroup")) {
         let groups = guest_dirs.iter().map(|dir| parent.join(file_name(dir)));
         for group in groups.filter(|group| group.exists()) {
-            // QEMU exits after its guard.
             let is_busy =
                 || fs::remove_dir(&group).is_err_and(|error| error.kind() == ErrorKind::ResourceBusy);
             wait_for_exit(|| !is_busy()).with_context(|| format!("{} is in use", group.display()))?;
@@ -35,9 +40,20 @@ pub(super) fn remove(data_dir: &Path) -> Result<()> {
     }
     for extension in ["", ".starting"] {
         // The files exist only if the node had instances with `--recovers`.
-        drop(fs::remove_file(format!("/dev/shm/plasmavmc/{}-{}{extension}", metadata.dev(), metadata.ino())));
+        drop(fs::remove_file(format!("{LEASE_DIR}/{}-{}{extension}", metadata.dev(), metadata.ino())));
+    }
+    if running::find("plasmavmc")?.is_empty() {
+        // This fails while the directory has another node's lease.
+        drop(fs::remove_dir(LEASE_DIR));
     }
     Ok(())
+}
+
+/// Returns the guards and the programs that they run, each of which locks a file in its directory.
+fn processes(guest_dirs: &[PathBuf]) -> Vec<Pid> {
+    const LOCKS: [&str; 4] = ["guard", "guest", "tpm/guard", "tpm/guest"];
+    let locks = guest_dirs.iter().flat_map(|dir| LOCKS.map(|name| dir.join(name)));
+    locks.filter_map(|lock| guests::lock_holder(&lock)).collect()
 }
 
 fn parent_cgroups(dir: &Path) -> Vec<PathBuf> {
@@ -50,10 +66,9 @@ fn parent_cgroups(dir: &Path) -> Vec<PathBuf> {
 }
 
 fn wait_for_exit(has_exited: impl Fn() -> bool) -> Result<()> {
-    let started = Instant::now();
-    while !has_exited() {
-        ensure!(started.elapsed() < EXIT_TIMEOUT, "an instance does not exit; check its disk");
-        sleep(POLL_INTERVAL);
-    }
+    ensure!(
+        wait_until(EXIT_TIMEOUT, has_exited),
+        "an instance or a disk replica does not exit; check its disk"
+    );
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Finds the processes of other clouds on this host, whose kernel objects must stay.
+//! Inspects the host's processes, above all those of other clouds, whose kernel objects must stay.
 
 use std::{
     fs,
@@ -28,9 +28,7 @@ pub(super) fn owners() -> Result<Vec<Owner>> {
 
 fn inspect(process: &Path) -> Option<Owner> {
     let pid = file_name(process).parse().ok()?;
-    let command_line = fs::read(process.join("cmdline")).ok()?;
-    let command_line = String::from_utf8_lossy(&command_line);
-    let args: Vec<_> = command_line.split('\0').collect();
+    let args = arguments(process);
     let service = match file_name(Path::new(args.first()?)) {
         // Instances keep their network while their node is stopped.
         "prismnet" | "plasmavmc-guard" => "prismnet",
@@ -47,8 +45,30 @@ fn inspect(process: &Path) -> Option<Owner> {
     })
 }
 
-fn config_file(process: &Path, args: &[&str]) -> Option<PathBuf> {
-    let file = args.iter().skip_while(|arg| **arg != "--config").nth(1)?;
+/// Returns the processes that run a program, with their arguments.
+pub(super) fn find(program: &str) -> Result<Vec<(u32, Vec<String>)>> {
+    let select = |process: &PathBuf| {
+        let pid = file_name(process).parse().ok()?;
+        let args = arguments(process);
+        (file_name(Path::new(args.first()?)) == program).then_some((pid, args))
+    };
+    Ok(list_dir(Path::new("/proc"))?.iter().filter_map(select).collect())
+}
+
+/// Whether all threads of a process have exited. Its parent may not have reaped it yet.
+pub(super) fn has_exited(pid: u32) -> bool {
+    let threads = list_dir(Path::new(&format!("/proc/{pid}/task"))).unwrap_or_default();
+    let mut statuses = threads.iter().filter_map(|thread| fs::read_to_string(thread.join("status")).ok());
+    statuses.all(|status| status.contains("\nState:\tZ") || status.contains("\nState:\tX"))
+}
+
+fn arguments(process: &Path) -> Vec<String> {
+    let command_line = fs::read(process.join("cmdline")).unwrap_or_default();
+    String::from_utf8_lossy(&command_line).split('\0').map(str::to_owned).collect()
+}
+
+fn config_file(process: &Path, args: &[String]) -> Option<PathBuf> {
+    let file = args.iter().skip_while(|arg| *arg != "--config").nth(1)?;
     let base = if file.starts_with('/') { "root" } else { "cwd" };
     Some(process.join(base).join(file.trim_start_matches('/')))
 }
