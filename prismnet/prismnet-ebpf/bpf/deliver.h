@@ -162,8 +162,9 @@ static __noinline int send_to_uplink(struct __sk_buff *ctx, const struct deliver
 	struct bpf_redir_neigh neighbor = {.nh_family = AF_INET, .ipv4_nh = next_hop[3]};
 	if (!delivery->interface)
 		return drop(ctx, FAILED);
-	/* If this node is the next hop, the packet enters its IP stack as if the uplink had received it. */
-	if (delivery->network != NAT_NETWORK && is_local_node_address(&delivery->next_hop)) {
+	/* A packet for or through this node enters its IP stack as if the uplink had received it. */
+	if (delivery->network != NAT_NETWORK &&
+	    is_local_node_address(is_zero(&delivery->next_hop) ? &delivery->to : &delivery->next_hop)) {
 		const struct uplink *uplink = bpf_map_lookup_elem(&uplinks, &delivery->interface);
 		if (!uplink || !set_macs(ctx, &uplink->mac, &uplink->mac))
 			return drop(ctx, FAILED);

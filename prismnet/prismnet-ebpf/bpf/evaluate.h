@@ -400,6 +400,9 @@ static __noinline int evaluate_egress(struct __sk_buff *ctx, struct packet *pack
 		return drop(ctx, LOST_FRAGMENT);
 	record_step(packet, RECEIVER, delivery->network, delivery);
 
+	if (delivery->snat_network == NAT_NETWORK)
+		end_unforwarded_flow(packet, port->network);
+
 	/* The node access policy and the sender's security groups. */
 	if (!may_access(packet, port, delivery))
 		return drop(ctx, REFUSED_OUT);
@@ -412,6 +415,9 @@ static __noinline int evaluate_egress(struct __sk_buff *ctx, struct packet *pack
 	struct flow *flow = lookup_flow(packet);
 	if ((flow || packet->is_test_run) && delivery->snat_network) {
 		delivery->nat_port = flow ? flow->delivery.nat_port : 0;
+		if (delivery->snat_network == NAT_NETWORK &&
+		    claim_forwarded_port(packet, port->network, delivery))
+			packet->is_forwarded = flow && !(flow->flags & FLOW_OUTBOUND);
 		if (bpf_ntohs(key->local_port) < FIRST_UNPRIVILEGED_PORT && !is_icmp(packet))
 			packet->needs_high_port = passes_as_node(packet, delivery);
 		if (!within_snat_budget(packet, flow, delivery) || !allocate_snat_port(packet, delivery))

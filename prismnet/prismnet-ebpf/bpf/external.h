@@ -64,6 +64,7 @@ static __noinline bool allocate_snat_port(const struct packet *packet, struct de
 	struct flow_key key = *original;
 	struct flow mapping = {
 		.last_tick = packet->tick,
+		.flags = packet->is_forwarded * FLOW_FROM_UPLINK,
 		.charges = packet->charges,
 		.account = packet->account,
 	};
@@ -79,20 +80,21 @@ static __noinline bool allocate_snat_port(const struct packet *packet, struct de
 	mapping.delivery.nat_port = original->local_port;
 	mapping.delivery.interface = original->interface;
 	for (int attempt = 0; attempt < PORT_ATTEMPTS_MAX; attempt++) {
-		const struct flow *existing = bpf_map_lookup_elem(&flows, &key);
-		bool is_own = existing && existing->delivery.interface == original->interface &&
-			      existing->delivery.nat_port == original->local_port &&
-			      address_equal(&existing->delivery.to, &original->local);
+		struct flow *existing = bpf_map_lookup_elem(&flows, &key);
+		bool is_own = existing && is_mapping_of(existing, original);
 		/*
 		 * A node without a privileged block eventually takes a port of another node. Replies find the
 		 * mapping along the ring; see `relay_snat_reply`.
 		 */
 		bool is_free = !existing && (!has_ports || delivery->snat_network == NAT_NETWORK ||
 					     attempt > PRIVILEGED_BLOCKS || !remote_block(key.remote_port));
-		/* A forwarded port is left to the flows that came in through it. */
-		if (is_free && delivery->snat_network == NAT_NETWORK && key.remote_port != delivery->nat_port)
-			is_free = !lookup_forward(key.protocol, key.remote_port);
-		if (is_own || (is_free && (packet->is_test_run || insert_flow(&key, &mapping, false)))) {
+		/* A forwarded port is left to its guest; see `claim_forwarded_port`. */
+		bool is_usable = is_own || is_free;
+		if (is_usable && delivery->snat_network == NAT_NETWORK && key.remote_port != delivery->nat_port)
+			is_usable = !lookup_forward(key.protocol, key.remote_port);
+		if (is_usable && (existing || packet->is_test_run || insert_flow(&key, &mapping, false))) {
+			if (existing && !packet->is_test_run)
+				existing->flags = mapping.flags;
 			delivery->nat_port = key.remote_port;
 			return true;
 		}
@@ -165,6 +167,9 @@ static __noinline bool route_snat_reply(struct __sk_buff *ctx, const struct pack
 	const struct flow *mapping = bpf_map_lookup_elem(&flows, &key);
 	if (!mapping)
 		return relay_snat_reply(packet, key.remote_port, delivery, is_relayed);
+	/* Such a flow ends with its forward, which the caller has not found. */
+	if (mapping->flags & FLOW_FROM_UPLINK && packet->key.protocol == IPPROTO_UDP)
+		return false;
 	__u32 interface = mapping->delivery.interface;
 	const struct port *port = bpf_map_lookup_elem(&ports, &interface);
 	delivery->to = mapping->delivery.to;
@@ -305,19 +310,30 @@ static __always_inline bool is_external_source(__u32 external_network, __u32 net
 	       (reverse && reverse->kind == ROUTE_OUTSIDE && reverse->network == external_network);
 }
 
+/* Returns the port that has an address of a routed subnet, or NULL. */
+static __noinline const struct endpoint *lookup_routed_port(const struct address *address)
+{
+	const struct route *route = lookup_route(ROUTED_NETWORK, address, true);
+	if (!route || route->kind != ROUTE_NETWORK || is_local_node_address(address))
+		return NULL;
+	const struct endpoint *endpoint = lookup_endpoint(route->network, address);
+	bool is_port = endpoint && (endpoint->kind == ENDPOINT_HERE || endpoint->kind == ENDPOINT_THERE);
+	return is_port ? endpoint : NULL;
+}
+
 /*
  * Whether the program answers ARP and NDP at the uplink for `address`: that of a local port, its floating IP,
- * or a gateway. The nodes answer for their own addresses.
+ * or a gateway. The nodes answer for their own addresses. This node also gets answers for the routed subnets'
+ * ports on other nodes, which need not be on its link.
  */
-static __noinline bool should_proxy_at_uplink(__u32 network, const struct address *address)
+static __noinline bool should_proxy_at_uplink(__u32 network, const struct address *address, bool is_from_node)
 {
-	const struct endpoint *endpoint = lookup_endpoint(network, address);
 	/* Some providers resolve each address of a server's prefix instead of routing it. */
-	const struct route *route = network == ROUTED_NETWORK ? lookup_route(network, address, true) : NULL;
-	if (route && route->kind == ROUTE_NETWORK) {
-		endpoint = lookup_endpoint(route->network, address);
-		return endpoint && endpoint->kind == ENDPOINT_HERE && !is_local_node_address(address);
+	if (network == ROUTED_NETWORK) {
+		const struct endpoint *port = lookup_routed_port(address);
+		return port && (port->kind == ENDPOINT_HERE || is_from_node);
 	}
+	const struct endpoint *endpoint = lookup_endpoint(network, address);
 	if (!endpoint || is_local_node_address(address) || bpf_map_lookup_elem(&machines, address))
 		return false;
 	if (endpoint->kind == ENDPOINT_FLOAT)
@@ -338,21 +354,21 @@ static __always_inline int proxy_uplink_arp(struct __sk_buff *ctx, const struct 
 	__builtin_memcpy(&sender_ip, arp->sender_ip, sizeof(sender_ip));
 	struct address target = from_ipv4(target_ip);
 	/* Gratuitous ARP gets no reply. */
-	return sender_ip != target_ip && should_proxy_at_uplink(uplink->network, &target)
+	return sender_ip != target_ip && should_proxy_at_uplink(uplink->network, &target, false)
 		       ? reply_to_arp(ctx, arp, &uplink->mac)
 		       : TC_ACT_UNSPEC;
 }
 
 /* Proxy NDP at an uplink. Other NDP packets are left to the node's IP stack. */
 static __always_inline int proxy_uplink_ndp(struct __sk_buff *ctx, const struct packet *packet,
-					    const struct uplink *uplink)
+					    const struct uplink *uplink, bool is_from_node)
 {
 	struct address target;
 	if (packet->service != bpf_htons(NEIGHBOR_SOLICITATION << 8) ||
 	    bpf_skb_load_bytes(ctx, packet->transport_offset + __builtin_offsetof(struct ndp, target),
 			       &target, sizeof(target)))
 		return TC_ACT_UNSPEC;
-	return should_proxy_at_uplink(uplink->network, &target)
+	return should_proxy_at_uplink(uplink->network, &target, is_from_node)
 		       ? reply_to_solicitation(ctx, &packet->key.local, &target, &uplink->mac)
 		       : TC_ACT_UNSPEC;
 }

@@ -99,13 +99,23 @@ static __always_inline void start_timer(struct flow *flow, __u32 ticks)
 	bpf_timer_start(&flow->timer, delay_ns + (-bpf_ktime_get_ns() & (TIMER_GRANULARITY_NS - 1)), 0);
 }
 
+/* If a timer and a packet delete the same flow, only one of them credits the budgets. */
 static __always_inline void delete_flow(const struct flow_key *key, const struct flow *flow)
 {
-	charge_account(&flow->account, flow->charges, -1);
+	__u32 account = flow->account;
+	__u8 charges = flow->charges;
 	__u32 interface = key->interface;
 	if (bpf_map_delete_elem(&flows, key))
 		return;
+	charge_account(&account, charges, -1);
 	count_flows(bpf_map_lookup_elem(&usage, &interface), -1);
+}
+
+/* Whether an SNAT mapping leads to the port's flow with this key. */
+static __always_inline bool is_mapping_of(const struct flow *mapping, const struct flow_key *key)
+{
+	return mapping->delivery.interface == key->interface && mapping->delivery.nat_port == key->local_port &&
+	       address_equal(&mapping->delivery.to, &key->local);
 }
 
 /* Whether the port's flow for which an SNAT mapping was allocated still exists. */
@@ -219,7 +229,7 @@ static __noinline bool create_flow(const struct packet *packet, bool is_sent, bo
 static __noinline void reopen_flow(struct flow *flow, const struct packet *packet)
 {
 	log_flow(&packet->key, flow, ENDED);
-	flow->flags &= FLOW_OUTBOUND;
+	flow->flags = flow->flags & FLOW_OUTBOUND ? FLOW_OUTBOUND : packet->is_from_uplink * FLOW_FROM_UPLINK;
 	flow->first_tick = packet->tick;
 	flow->began_ns = bpf_ktime_get_ns();
 	flow->received = (struct traffic){};

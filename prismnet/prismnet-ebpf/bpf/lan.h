@@ -8,11 +8,13 @@
  */
 #pragma once
 
+#include "dhcp.h"
 #include "evaluate.h"
 #include "leases.h"
 
 #define MLD_QUERY 130
-#define VLAN_ID_MASK 0xfff
+/* Stands for the node's own stack in place of a port's interface. */
+#define NODE_STATION 0xffffffff
 
 struct macs {
 	struct mac to;
@@ -71,14 +73,17 @@ static __always_inline bool is_from_server(const struct packet *packet)
 	       (packet->key.protocol == IPPROTO_UDP && packet->key.local_port == server_port);
 }
 
-/* Returns the interface of the local port behind which a MAC address is, or 0. */
+/* Returns the interface of the local port behind which a MAC address is, NODE_STATION, or 0. */
 static __noinline __u32 find_station(__u32 network, const struct mac *mac)
 {
 	struct station_key key = {network, *mac};
 	const __u32 *interface = bpf_map_lookup_elem(&lan_macs, &key);
-	if (!interface || !*interface)
-		interface = bpf_map_lookup_elem(&lan_stations, &key);
-	return interface ? *interface : 0;
+	if (interface && *interface)
+		return *interface;
+	interface = bpf_map_lookup_elem(&lan_stations, &key);
+	if (!interface)
+		return 0;
+	return *interface ? *interface : NODE_STATION;
 }
 
 /* The state of `flood_port`. */
@@ -110,21 +115,6 @@ static __noinline void flood(struct __sk_buff *ctx, const struct lan *lan, __u32
 	ctx->mark = LAN_MARK;
 	bpf_loop(LAN_PORTS_MAX, flood_port, &state, 0);
 	ctx->mark = mark;
-}
-
-/* Passes a frame from the LAN or the node to the local ports. Returns TC_ACT_UNSPEC unless it is consumed. */
-static __always_inline int switch_to_ports(struct __sk_buff *ctx, const struct lan *lan,
-					   const struct macs *macs)
-{
-	if (is_group(&macs->to)) {
-		flood(ctx, lan, 0);
-		return TC_ACT_UNSPEC;
-	}
-	__u32 interface = find_station(lan->network, &macs->to);
-	if (!interface)
-		return TC_ACT_UNSPEC;
-	ctx->mark = LAN_MARK;
-	return bpf_redirect(interface, 0);
 }
 
 /* Passes a guest's frame to other local ports, the node or the LAN. */
@@ -160,7 +150,9 @@ static __noinline int switch_from_port(struct __sk_buff *ctx, const struct lan_p
 		__u32 station = find_station(lan->network, &macs->to);
 		if (station == interface)
 			return ignore(ctx);
-		if (station)
+		if (station == NODE_STATION)
+			flags = BPF_F_INGRESS;
+		else if (station)
 			output = station;
 	}
 	bpf_redirect(output, flags);
@@ -182,11 +174,13 @@ static __noinline int check_lan_arp(struct __sk_buff *ctx, const struct port *po
 	if (has_port_security(port) && !mac_equal(&macs->from, &arp.sender_mac))
 		return drop(ctx, SPOOFED_NEIGHBOR);
 	/* A probe has no sender address (RFC 5227 §2.1.1). */
-	if (!address.words[3] && mac_equal(&port->mac, &macs->from))
+	bool is_own_mac = mac_equal(&port->mac, &macs->from);
+	if (!address.words[3] && is_own_mac)
 		return UNDECIDED;
-	return may_use_on_lan(port, ctx->ingress_ifindex, &macs->from, &address, false)
-		       ? UNDECIDED
-		       : drop(ctx, SPOOFED_NEIGHBOR);
+	bool is_allowed = may_use_on_lan(port, ctx->ingress_ifindex, &macs->from, &address, false);
+	if (is_own_mac)
+		note_claim(ctx->ingress_ifindex, &address, false, is_allowed);
+	return is_allowed ? UNDECIDED : drop(ctx, SPOOFED_NEIGHBOR);
 }
 
 /* Checks the source of a guest's packet, and any address that it claims. Returns ALLOWED or the reason. */
@@ -201,11 +195,16 @@ static __noinline enum reason check_lan_source(struct __sk_buff *ctx, struct eva
 	bool is_unspecified = is_ipv6 ? is_zero(from) : !from->words[3];
 	bool is_request = is_dhcp_request(packet);
 	if (is_request && !is_ipv6 && is_own_mac && has_port_security(port) &&
-	    !is_own_dhcp(ctx, packet->transport_offset + sizeof(struct udphdr), port))
+	    !is_own_request(ctx, packet->transport_offset + sizeof(struct udphdr), port))
 		return SPOOFED_MAC;
 	bool is_bootstrap = is_unspecified && is_own_mac && (is_request || is_link_control(packet));
-	if (!is_bootstrap && !may_use_on_lan(port, interface, mac, from, is_ipv6))
+	if (!is_bootstrap && !may_use_on_lan(port, interface, mac, from, is_ipv6)) {
+		if (is_own_mac && packet->kind == KIND_NEIGHBOR)
+			note_claim(interface, from, true, false);
 		return is_own_mac ? SPOOFED_ADDRESS : SPOOFED_MAC;
+	}
+	if (!is_ipv6 && address_equal(from, &port->ipv4))
+		note_use(interface, from);
 	if (packet->kind != KIND_NEIGHBOR)
 		return ALLOWED;
 	bool is_advertisement = icmp_type(packet) == NEIGHBOR_ADVERTISEMENT;
@@ -216,8 +215,10 @@ static __noinline enum reason check_lan_source(struct __sk_buff *ctx, struct eva
 	if (bpf_skb_load_bytes(ctx, packet->transport_offset + __builtin_offsetof(struct ndp, target), target,
 			       sizeof(*target)))
 		return MALFORMED;
-	return may_use_on_lan(port, interface, mac, target, true) || !is_advertisement ? ALLOWED
-										       : SPOOFED_NEIGHBOR;
+	bool is_allowed = may_use_on_lan(port, interface, mac, target, true);
+	if (is_own_mac)
+		note_claim(interface, target, true, is_allowed);
+	return is_allowed || !is_advertisement ? ALLOWED : SPOOFED_NEIGHBOR;
 }
 
 /* Whether the packet is for a multicast group, or for the broadcast address of a /26 or larger subnet. */
@@ -341,10 +342,14 @@ static __always_inline int check_lan_ingress(struct __sk_buff *ctx, const struct
 			learn_lease(ctx, packet->transport_offset + sizeof(struct udphdr), port);
 		return TC_ACT_UNSPEC;
 	}
-	if (is_link_control(packet) ||
-	    (packet->is_ipv6 && is_dhcp_reply(packet) && is_link_local(&packet->key.remote, true)))
-		return TC_ACT_UNSPEC;
 	bool is_flooded = is_group(&macs->to);
+	if (packet->is_ipv6 && is_dhcp_reply(packet) && is_link_local(&packet->key.remote, true)) {
+		if (packet->fragment == UNFRAGMENTED && !is_flooded)
+			learn_ipv6_lease(ctx, packet->transport_offset + sizeof(struct udphdr));
+		return TC_ACT_UNSPEC;
+	}
+	if (is_link_control(packet))
+		return TC_ACT_UNSPEC;
 	packet->is_from_uplink = true;
 	reverse_key(&packet->key, ctx->ifindex);
 	/* A LAN is full of broadcasts, so those that no rule allows are not counted or logged. */
@@ -383,109 +388,4 @@ int prismnet_to_lan_port(struct __sk_buff *ctx)
 	else if (ctx->protocol != bpf_htons(ETH_P_ARP) && has_port_security(port))
 		action = TC_ACT_SHOT;
 	return action == TC_ACT_UNSPEC && !within_bandwidth(ctx, interface, false) ? TC_ACT_SHOT : action;
-}
-
-/* Returns the LAN network of a frame at one of the node's interfaces, or NULL. */
-static __always_inline const struct lan *lookup_lan(const struct __sk_buff *ctx)
-{
-	struct lan_key key = {ctx->ifindex, ctx->vlan_present ? ctx->vlan_tci & VLAN_ID_MASK : 0};
-	if (ctx->vlan_present && ctx->vlan_proto != bpf_htons(ETH_P_8021Q))
-		return NULL;
-	return bpf_map_lookup_elem(&lans, &key);
-}
-
-/* Parses an IP packet that is not from a local port. Returns NULL for any other frame. */
-static __noinline struct evaluation *parse_lan_packet(struct __sk_buff *ctx)
-{
-	const struct settings *settings = lookup_settings();
-	if (!settings || !is_ip(ctx))
-		return NULL;
-	pull_headers(ctx);
-	struct evaluation *evaluation = begin_evaluation(ctx, settings, 0);
-	return evaluation && !evaluation->packet.is_malformed ? evaluation : NULL;
-}
-
-/* Notes the IPv6 addresses that a device on the LAN shows in neighbour discovery, so that no guest takes them. */
-static __always_inline void note_lan_device(struct __sk_buff *ctx, const struct lan *lan, const struct mac *mac)
-{
-	__u8 next_header = 0;
-	if (ctx->protocol != bpf_htons(ETH_P_IPV6) ||
-	    bpf_skb_load_bytes(ctx, ETH_HLEN + __builtin_offsetof(struct ipv6hdr, nexthdr), &next_header, 1) ||
-	    (next_header != IPPROTO_ICMPV6 && next_header != IPPROTO_HOPOPTS))
-		return;
-	struct evaluation *evaluation = parse_lan_packet(ctx);
-	if (!evaluation || evaluation->packet.kind != KIND_NEIGHBOR)
-		return;
-	struct address *target = &evaluation->delivery.to;
-	__u32 target_offset = evaluation->packet.transport_offset + __builtin_offsetof(struct ndp, target);
-	note_neighbor(lan->network, &evaluation->packet.key.local, mac);
-	if (icmp_type(&evaluation->packet) == NEIGHBOR_ADVERTISEMENT &&
-	    !bpf_skb_load_bytes(ctx, target_offset, target, sizeof(*target)))
-		note_neighbor(lan->network, target, mac);
-}
-
-/*
- * Whether a guest's frame may enter the node. The sender's node has checked the destination address, but it
- * cannot stop broadcasts, and does not know which MAC addresses are the nodes'.
- */
-static __always_inline bool may_enter_node(struct __sk_buff *ctx, const struct macs *macs)
-{
-	const struct evaluation *evaluation = parse_lan_packet(ctx);
-	if (!evaluation)
-		return ctx->protocol == bpf_htons(ETH_P_ARP);
-	const struct packet *packet = &evaluation->packet;
-	const struct address *to = &packet->key.remote;
-	if (packet->kind == KIND_NEIGHBOR || is_dhcp_request(packet) || is_dhcp_reply(packet))
-		return true;
-	if (is_group(&macs->to) || is_multicast_or_broadcast(to, packet->is_ipv6))
-		return false;
-	if (is_link_local(to, packet->is_ipv6))
-		return packet->is_ipv6 && cannot_start_connection(packet);
-	return is_reserved(to) || !is_closed(THROUGH_NODE, to, packet->is_ipv6);
-}
-
-/* Handles frames from a LAN, and local guests' frames for the node, at the ingress of its interface. */
-SEC("classifier")
-int prismnet_from_lan(struct __sk_buff *ctx)
-{
-	bool is_from_guest = ctx->mark == LAN_MARK;
-	if (is_from_guest)
-		ctx->mark = 0;
-	const struct lan *lan = lookup_lan(ctx);
-	struct macs macs;
-	if (!lan || bpf_skb_load_bytes(ctx, 0, &macs, sizeof(macs)))
-		return TC_ACT_UNSPEC;
-	if (!is_from_guest) {
-		struct station_key key = {lan->network, macs.from};
-		const __u32 *guest = bpf_map_lookup_elem(&lan_macs, &key);
-		/* The prefix of generated addresses covers ports that this node has not heard of yet. */
-		is_from_guest = guest || (macs.from.bytes[0] == 0x0a && macs.from.bytes[1] == 0x50 &&
-					  macs.from.bytes[2] == 0x4e);
-		/* A local guest's frame that the LAN reflects must not reach that guest. */
-		if (lan->link != LINK_BRIDGE && !(guest && *guest)) {
-			if (bpf_map_lookup_elem(&lan_stations, &key))
-				bpf_map_delete_elem(&lan_stations, &key);
-			note_lan_device(ctx, lan, &macs.from);
-			int action = switch_to_ports(ctx, lan, &macs);
-			if (action != TC_ACT_UNSPEC)
-				return action;
-		}
-	}
-	return lan->link == LINK_PATCH || (is_from_guest && !may_enter_node(ctx, &macs)) ? TC_ACT_SHOT
-											   : TC_ACT_UNSPEC;
-}
-
-/* Passes the node's own frames to local guests, at the egress of a LAN's interface. */
-SEC("classifier")
-int prismnet_to_lan(struct __sk_buff *ctx)
-{
-	if (ctx->mark == LAN_MARK) {
-		ctx->mark = 0;
-		return TC_ACT_UNSPEC;
-	}
-	const struct lan *lan = lookup_lan(ctx);
-	struct macs macs;
-	if (!lan || lan->link != LINK_SHARED || bpf_skb_load_bytes(ctx, 0, &macs, sizeof(macs)))
-		return TC_ACT_UNSPEC;
-	return switch_to_ports(ctx, lan, &macs);
 }

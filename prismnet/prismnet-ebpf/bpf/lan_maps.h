@@ -35,7 +35,8 @@ struct lan {
 	struct mac mac;
 	/* An `enum lan_link`. */
 	__u8 link;
-	__u8 zero;
+	/* The access policy does not protect this node, so it gets all of the guests' frames. */
+	__u8 is_node_open;
 };
 
 struct lan_port {
@@ -70,16 +71,45 @@ struct leases {
 	struct lease slots[LEASE_SLOTS];
 };
 
+struct sighting {
+	struct address address;
+	__u32 tick;
+};
+
+/* The events from which user space decides on a port's addresses. The arrays are indexed by `is_ipv6`. */
+struct evidence {
+	/* The latest address from a DHCP server. An IPv4 address is here only if another port had it. */
+	struct lease acknowledged[2];
+	/* The latest address that the guest showed in ARP or neighbour discovery, but may not use. */
+	struct sighting refused[2];
+	/* The latest address that the guest showed in ARP, and may use. */
+	struct sighting latest;
+	/* The guest's leased IPv4 address, if the server has given it to another device since. */
+	struct sighting reassigned;
+};
+
 TABLE(lans, BPF_MAP_TYPE_HASH, NETWORKS_MAX, struct lan_key, struct lan);
 TABLE(lan_ports, BPF_MAP_TYPE_HASH, PORTS_MAX, __u32, struct lan_port);
 /* The MAC addresses of all guests. The value is the interface of a local port's own address, or else 0. */
 TABLE(lan_macs, BPF_MAP_TYPE_HASH, LAN_ENTRIES_MAX, struct station_key, __u32);
 /* The addresses that the cloud has on physical networks: those of nodes, load balancers and routers. */
 TABLE(lan_reserved, BPF_MAP_TYPE_HASH, LAN_ENTRIES_MAX, struct address, __u8);
-/* User space creates and deletes a port's row, and the program updates it. */
+/* User space creates and deletes a port's rows, and the program updates them. */
 TABLE(leases, BPF_MAP_TYPE_HASH, PORTS_MAX, __u32, struct leases);
+TABLE(lan_evidence, BPF_MAP_TYPE_HASH, PORTS_MAX, __u32, struct evidence);
 
-/* The local ports behind which other MAC addresses than their own were seen. */
+/* The tick at which a guest last used an IPv4 address. The key has its interface in place of the network. */
+struct {
+	__uint(type, BPF_MAP_TYPE_LRU_HASH);
+	__uint(max_entries, LAN_ENTRIES_MAX);
+	__type(key, struct endpoint_key);
+	__type(value, __u32);
+} lan_uses SEC(".maps");
+
+/*
+ * The local ports behind which other MAC addresses than their own were seen. The value is 0 for a device on
+ * top of the node's interface, such as a container's macvlan.
+ */
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
 	__uint(max_entries, 1 << 12);

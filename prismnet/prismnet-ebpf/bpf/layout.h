@@ -283,7 +283,10 @@ enum flow_flag {
 	FLOW_RST = 16,
 	/* The initiator continued after the reply, which the spoofed sources of a SYN flood do not. */
 	FLOW_ESTABLISHED = 32,
-	/* The first packet arrived at an uplink of this node, so no guest forged it. */
+	/*
+	 * The first packet arrived at an uplink of this node, so no guest forged it. In an SNAT mapping: its
+	 * flow came in through a forwarded port.
+	 */
 	FLOW_FROM_UPLINK = 64,
 	/* The latest RST came from the port. */
 	FLOW_LOCAL_RST = 128,
@@ -458,6 +461,15 @@ struct forward {
 	__be32 address;
 	__be16 port;
 	__u8 zero[2];
+};
+
+/* The key of the reverse mapping, from a guest's port to the node's. */
+struct forward_target {
+	__u32 network;
+	__be32 address;
+	__be16 port;
+	__u8 protocol;
+	__u8 zero;
 };
 
 /* The slot in which a first fragment is tracked. */

@@ -40,8 +40,9 @@ TABLE(ports, BPF_MAP_TYPE_HASH, PORTS_MAX, __u32, struct port);
 TABLE(policies, BPF_MAP_TYPE_HASH, 2 * PORTS_MAX, __u32, struct policy);
 TABLE(closed, BPF_MAP_TYPE_LPM_TRIE, CLOSED_MAX, struct route_key, __u8);
 
-/* `src/forwards.rs` writes this table. */
+/* `src/forwards.rs` writes these tables. */
 TABLE(forwards, BPF_MAP_TYPE_HASH, FORWARDS_MAX, struct forward_key, struct forward);
+TABLE(forward_targets, BPF_MAP_TYPE_HASH, FORWARDS_MAX, struct forward_target, __be16);
 
 /* User space creates and deletes these rows, and the program updates them. */
 TABLE(accounts, BPF_MAP_TYPE_HASH, 2 * PORTS_MAX, __u32, struct account);

@@ -108,6 +108,8 @@ struct packet {
 	bool is_from_uplink;
 	/* SNAT must give the packet an unprivileged port; see `passes_as_node`. */
 	bool needs_high_port;
+	/* The packet's flow came in through a forwarded port. */
+	bool is_forwarded;
 	/* The charges of the flow that the packet is about to create; see `within_budget`. */
 	__u8 charges;
 	__u32 account;

@@ -12,6 +12,8 @@
 #include "evaluate.h"
 #include "expiry.h"
 #include "lan.h"
+#include "lan_uplink.h"
+#include "mss.h"
 #include "vip.h"
 
 /*
@@ -61,6 +63,14 @@ static __always_inline bool is_unicast_from(const struct __sk_buff *ctx, const s
 	return ethernet && mac_equal(mac, ethernet->h_source) && !(ethernet->h_dest[0] & 1);
 }
 
+static __always_inline bool apply_nat(struct __sk_buff *ctx, struct packet *packet,
+				      const struct delivery *delivery)
+{
+	if (packet->tcp_flags & SYN && !clamp_mss(ctx, packet, delivery))
+		return false;
+	return translate(ctx, packet, delivery);
+}
+
 /* Forwards a routed packet: checks the hop limit and the MTU, applies NAT, and sends it. */
 static __always_inline int forward(struct __sk_buff *ctx, struct packet *packet,
 				   const struct delivery *delivery, const struct settings *settings)
@@ -73,7 +83,7 @@ static __always_inline int forward(struct __sk_buff *ctx, struct packet *packet,
 			       : reject(ctx, packet, TOO_LARGE, delivery->mtu);
 	if (delivery->is_routed)
 		decrement_ttl(ctx, packet->is_ipv6);
-	if (delivery->is_translated && !translate(ctx, packet, delivery))
+	if (delivery->is_translated && !apply_nat(ctx, packet, delivery))
 		return drop(ctx, FAILED);
 	if (delivery->is_outside)
 		return send_to_uplink(ctx, delivery);
@@ -196,7 +206,7 @@ static __always_inline int handle_overlay_ip(struct __sk_buff *ctx, const struct
 	if (target != TARGET_PORT || !delivery->interface)
 		return drop(ctx, NO_RECEIVER);
 	record_step(packet, RECEIVER, delivery->network, delivery);
-	if (needs_translation(packet, delivery) && !translate(ctx, packet, delivery))
+	if (needs_translation(packet, delivery) && !apply_nat(ctx, packet, delivery))
 		return drop(ctx, FAILED);
 	return forward_to_port(ctx, packet, delivery);
 }
@@ -243,6 +253,28 @@ int prismnet_services(struct __sk_buff *ctx)
 	return deliver_service_reply(ctx, &evaluation->packet);
 }
 
+/*
+ * Routes a packet from an uplink to an SNAT address, by its mapping or by a forwarded port. Returns false if
+ * neither leads anywhere. Sets `forwarded_port` if a forward was used.
+ */
+static __always_inline bool route_to_shared_address(struct __sk_buff *ctx, const struct packet *packet,
+						    struct delivery *delivery, __be16 *forwarded_port)
+{
+	const struct flow_key *key = &packet->key;
+	bool may_forward = delivery->network == NAT_NETWORK;
+	const struct forward *forward = NULL;
+	if (may_forward && prefers_forward(packet))
+		forward = lookup_forward(key->protocol, key->remote_port);
+	if (!forward && !packet->is_lost_fragment && route_snat_reply(ctx, packet, delivery, false))
+		return true;
+	if (!forward && may_forward)
+		forward = lookup_forward(key->protocol, key->remote_port);
+	if (!forward)
+		return false;
+	*forwarded_port = key->remote_port;
+	return route_to_forward(forward, delivery);
+}
+
 /* Handles an IP packet from an uplink. A packet that is not for the cloud continues to the node's stack. */
 static __always_inline int handle_uplink_ip(struct __sk_buff *ctx, const struct settings *settings,
 					    const struct uplink *uplink)
@@ -255,7 +287,7 @@ static __always_inline int handle_uplink_ip(struct __sk_buff *ctx, const struct 
 	__u32 network = uplink->network;
 	enum target target = TARGET_NONE;
 	if (packet->kind == KIND_NEIGHBOR)
-		return proxy_uplink_ndp(ctx, packet, uplink);
+		return proxy_uplink_ndp(ctx, packet, uplink, false);
 	/* Switches also flood frames that are for other hosts. */
 	if (ctx->pkt_type != PACKET_HOST)
 		return TC_ACT_UNSPEC;
@@ -279,14 +311,9 @@ static __always_inline int handle_uplink_ip(struct __sk_buff *ctx, const struct 
 		bpf_skb_store_bytes(ctx, ETH_ALEN, &uplink->mac, ETH_ALEN, 0);
 		return action;
 	}
-	if (target == TARGET_GATEWAY && !packet->is_lost_fragment &&
-	    route_snat_reply(ctx, packet, delivery, false))
-		target = TARGET_PORT;
 	__be16 forwarded_port = 0;
-	if (target == TARGET_GATEWAY && network == NAT_NETWORK && route_forwarded_port(packet, delivery)) {
+	if (target == TARGET_GATEWAY && route_to_shared_address(ctx, packet, delivery, &forwarded_port))
 		target = TARGET_PORT;
-		forwarded_port = packet->key.remote_port;
-	}
 	/* Discard other packets for the cloud's addresses. With IP forwarding, the stack would loop them. */
 	if (target != TARGET_PORT)
 		return is_for_node ? TC_ACT_UNSPEC : ignore(ctx);
@@ -340,12 +367,21 @@ int prismnet_outside(struct __sk_buff *ctx)
 	return action == TC_ACT_UNSPEC && uplink->is_private && !resolves_neighbor(ctx) ? TC_ACT_SHOT : action;
 }
 
+/* Addresses an IPv6 frame to the uplink itself if it is for a port in a routed subnet. Returns whether it is. */
+static __always_inline bool turn_to_routed_port(struct __sk_buff *ctx, const struct uplink *uplink)
+{
+	struct address to;
+	return !bpf_skb_load_bytes(ctx, ETH_HLEN + __builtin_offsetof(struct ipv6hdr, daddr), &to, sizeof(to)) &&
+	       lookup_routed_port(&to) && set_macs(ctx, &uplink->mac, &uplink->mac);
+}
+
 /*
  * Handles the node's own frames, at the egress of an uplink.
  *
  * A switch never sends a frame back out of its ingress port, so the node could not reach the cloud's
  * addresses on the same node. The program resolves them to the uplink's own MAC address, and hairpins frames
- * for that address to the uplink's ingress.
+ * for that address to the uplink's ingress. It does the same with the node's packets for a routed subnet,
+ * which the provider's router need not send back.
  *
  * If the uplink has no IPv4 address, the kernel sends ARP requests from an address of another interface,
  * which routers ignore. The program turns them into ARP probes from 0.0.0.0, which routers answer.
@@ -377,7 +413,10 @@ int prismnet_asking(struct __sk_buff *ctx)
 		const struct evaluation *evaluation = begin_evaluation(ctx, settings, 0);
 		if (evaluation && !evaluation->packet.is_malformed &&
 		    evaluation->packet.kind == KIND_NEIGHBOR)
-			is_hairpin = proxy_uplink_ndp(ctx, &evaluation->packet, uplink) == TC_ACT_REDIRECT;
+			is_hairpin = proxy_uplink_ndp(ctx, &evaluation->packet, uplink, true) == TC_ACT_REDIRECT;
+	} else if (ctx->protocol == bpf_htons(ETH_P_IPV6) && uplink->network == ROUTED_NETWORK &&
+		   !ctx->ingress_ifindex) {
+		is_hairpin = turn_to_routed_port(ctx, uplink);
 	}
 	return is_hairpin ? bpf_redirect(interface, BPF_F_INGRESS) : TC_ACT_UNSPEC;
 }

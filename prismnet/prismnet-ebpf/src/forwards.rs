@@ -1,4 +1,4 @@
-//! The map of `bpf/forwards.h`: the node's ports that lead to guests.
+//! The maps of `bpf/forwards.h`: the node's ports that lead to guests.
 
 use std::{collections::BTreeMap, fmt, net::SocketAddrV4, ops::RangeInclusive};
 
@@ -40,8 +40,9 @@ impl Forward {
 }
 
 pub(crate) struct ForwardMap {
-    map: HashMap<MapData, [u8; 4], [u8; 12]>,
-    /// The contents of the map, if known.
+    forwards: HashMap<MapData, [u8; 4], [u8; 12]>,
+    targets: HashMap<MapData, [u8; 12], [u8; 2]>,
+    /// The contents of the maps, if known.
     written: Option<Vec<Forward>>,
 }
 
@@ -53,7 +54,9 @@ impl fmt::Debug for ForwardMap {
 
 impl ForwardMap {
     pub(crate) fn new(program: &mut Ebpf) -> Result<Self, Error> {
-        Ok(Self { map: take_map(program, "forwards")?, written: None })
+        let forwards = take_map(program, "forwards")?;
+        let targets = take_map(program, "forward_targets")?;
+        Ok(Self { forwards, targets, written: None })
     }
 
     /// Makes the next [`Self::apply`] repair external changes, if any port is forwarded.
@@ -61,24 +64,32 @@ impl ForwardMap {
         self.written.take_if(|forwards| !forwards.is_empty());
     }
 
-    pub(crate) fn apply(&mut self, desired: &[Forward]) -> Result<(), Error> {
+    /// Returns whether a row has changed.
+    pub(crate) fn apply(&mut self, desired: &[Forward]) -> Result<bool, Error> {
         if self.written.as_deref() == Some(desired) {
-            return Ok(());
+            return Ok(false);
         }
         self.written = None;
-        let mut rows = BTreeMap::new();
+        let mut forwards = BTreeMap::new();
+        let mut targets = BTreeMap::new();
         for Forward { protocol, ports, network, target } in desired {
             for (port, guest_port) in ports.clone().zip(target.port()..=u16::MAX) {
-                let key = concat_padded(&[&port.to_be_bytes(), &[*protocol]]);
-                let address = target.ip().octets();
-                rows.insert(
-                    key,
-                    concat_padded(&[&network.to_ne_bytes(), &address, &guest_port.to_be_bytes()]),
-                );
+                let port = port.to_be_bytes();
+                let guest: [u8; 10] = concat_padded(&[
+                    &network.to_ne_bytes(),
+                    &target.ip().octets(),
+                    &guest_port.to_be_bytes(),
+                ]);
+                forwards.insert(concat_padded(&[&port, &[*protocol]]), concat_padded(&[&guest]));
+                // If several ports lead to one of the guest's, it sends from the first.
+                targets.entry(concat_padded(&[&guest, &[*protocol]])).or_insert(port);
             }
         }
-        sync(&mut self.map, None, &rows).map_err(|error| table_error("forwards", error))?;
+        let has_new_forwards =
+            sync(&mut self.forwards, None, &forwards).map_err(|error| table_error("forwards", error))?;
+        let has_new_targets =
+            sync(&mut self.targets, None, &targets).map_err(|error| table_error("forward_targets", error))?;
         self.written = Some(desired.to_vec());
-        Ok(())
+        Ok(has_new_forwards || has_new_targets)
     }
 }

@@ -6,6 +6,7 @@ use std::{
     net::IpAddr,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use aya::{Ebpf, EbpfLoader, include_bytes_aligned};
@@ -16,7 +17,7 @@ use prismnet_fabric::{
 };
 
 use crate::{
-    Error, Forward, Hook, Inspector, Lans, Records, TestRun,
+    Error, Forward, Hook, Inspector, LanEvidence, Lans, Records, TestRun,
     expiry::Expiry,
     forwards::ForwardMap,
     hooks::{Attachments, Hooks},
@@ -121,12 +122,31 @@ impl Kernel {
 
     /// Returns the addresses that the guest at `interface` has from its LAN.
     pub fn leases(&self, interface: u32) -> Result<BTreeSet<IpAddr>, Error> {
-        self.lans.leases(interface)
+        Ok(self.lan_evidence(interface)?.leases)
     }
 
-    /// Writes the forwarded ports.
+    /// Returns what the program has seen of the addresses of the LAN guest at `interface`.
+    pub fn lan_evidence(&self, interface: u32) -> Result<LanEvidence, Error> {
+        self.lans.leases.evidence(interface)
+    }
+
+    /// Returns the time since the LAN guest at `interface` last used an IPv4 address, if it is known to have.
+    pub fn idle_time(&self, interface: u32, address: IpAddr) -> Option<Duration> {
+        self.lans.leases.idle_time(interface, address)
+    }
+
+    /// Takes leases and acknowledgements away from the LAN guest at `interface`.
+    pub fn revoke_leases(&mut self, interface: u32, addresses: &BTreeSet<IpAddr>) -> Result<(), Error> {
+        self.lans.leases.revoke(interface, addresses)
+    }
+
+    /// Writes the forwarded ports. The UDP flows of those that are removed or lead elsewhere end.
     pub fn set_forwards(&mut self, forwards: &[Forward]) -> Result<(), Error> {
-        self.forwards.apply(forwards)
+        let changed = self.forwards.apply(forwards);
+        if !matches!(changed, Ok(false)) {
+            self.tables.next_epoch()?;
+        }
+        changed.map(drop)
     }
 
     /// Returns the projects' usage by account number.

@@ -1,25 +1,22 @@
-//! The maps of `bpf/lan_maps.h`: LAN networks, their local ports, and the addresses that guests got there.
+//! The maps of `bpf/lan_maps.h`: LAN networks and their local ports.
 
 use std::{
-    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
-    fmt, io,
+    fmt,
     net::IpAddr,
-    time::Duration,
 };
 
 use aya::{
     Ebpf,
-    maps::{HashMap, MapData, MapError},
+    maps::{HashMap, MapData},
 };
-use nix::time::{ClockId, clock_gettime};
 use prismnet_fabric::{Mac, Vni};
 
 use crate::{
     Error,
     hooks::{Attachments, FROM_LAN, FROM_LAN_PORT, TO_LAN, TO_LAN_PORT},
     layout::{concat_padded, octets},
-    records::{read_address, read_array},
+    leases::LeaseMaps,
     table::sync,
     tables::{table_error, take_map},
 };
@@ -27,14 +24,6 @@ use crate::{
 /// The number of ports that a LAN network can have on one node.
 pub const LAN_PORTS_MAX: usize = 512;
 
-/// `struct lease` and `struct leases`.
-const LEASE_BYTES: usize = 20;
-const LEASE_SLOTS: usize = 8;
-const LEASES_BYTES: usize = LEASE_BYTES * LEASE_SLOTS;
-/// A tick of the program is 2^30 ns.
-const TICK_BITS: u32 = 30;
-/// How long the addresses that a guest brings to the node stay published if it does not use them.
-const INITIAL_LEASE_TICKS: u32 = 24 * 3_600;
 /// `enum lan_link`.
 const LINK_SHARED: u8 = 0;
 const LINK_PATCH: u8 = 1;
@@ -48,6 +37,8 @@ pub struct Lans {
     pub networks: BTreeMap<Vni, Lan>,
     /// The cloud's own addresses, which no guest may use.
     pub reserved: BTreeSet<IpAddr>,
+    /// Whether the node gets the guests' broadcast, multicast and link-local traffic.
+    pub is_node_open: bool,
 }
 
 /// A LAN network on this node.
@@ -85,7 +76,7 @@ pub(crate) struct LanMaps {
     ports: HashMap<MapData, [u8; 4], [u8; 16]>,
     macs: HashMap<MapData, [u8; 12], [u8; 4]>,
     reserved: HashMap<MapData, [u8; 16], [u8; 1]>,
-    leases: HashMap<MapData, u32, [u8; LEASES_BYTES]>,
+    pub(crate) leases: LeaseMaps,
     desired: Lans,
     /// Whether the maps are known to hold `desired`.
     is_written: bool,
@@ -104,7 +95,7 @@ impl LanMaps {
             ports: take_map(program, "lan_ports")?,
             macs: take_map(program, "lan_macs")?,
             reserved: take_map(program, "lan_reserved")?,
-            leases: take_map(program, "leases")?,
+            leases: LeaseMaps::new(program)?,
             desired: Lans::default(),
             is_written: false,
         })
@@ -127,8 +118,9 @@ impl LanMaps {
         self.is_written = false;
         let reserved = self.desired.reserved.iter().map(|address| (octets(*address), [1])).collect();
         sync(&mut self.reserved, None, &reserved).map_err(|error| table_error("lan_reserved", error))?;
-        self.sync_leases(current_tick()?).map_err(|error| table_error("leases", error))?;
         let lans = &self.desired;
+        let ports = lans.networks.values().flat_map(|lan| &lan.ports);
+        self.leases.set_ports(&ports.map(|(interface, port)| (*interface, &port.addresses)).collect())?;
         sync(&mut self.ports, None, &port_rows(lans)).map_err(|error| table_error("lan_ports", error))?;
         sync(&mut self.lans, None, &lan_rows(lans)).map_err(|error| table_error("lans", error))?;
         sync(&mut self.macs, None, &mac_rows(lans)).map_err(|error| table_error("lan_macs", error))?;
@@ -148,53 +140,6 @@ impl LanMaps {
         }
         attachments
     }
-
-    pub(crate) fn leases(&self, interface: u32) -> Result<BTreeSet<IpAddr>, Error> {
-        let row = self.leases.get(&interface, 0).map_err(|error| table_error("leases", error))?;
-        Ok(parse_leases(&row, current_tick()?))
-    }
-
-    /// Creates the rows of new ports and removes those of deleted ones. The program owns the others.
-    fn sync_leases(&mut self, tick: u32) -> Result<(), MapError> {
-        let mut new: BTreeMap<&u32, &LanPort> =
-            self.desired.networks.values().flat_map(|lan| &lan.ports).collect();
-        for interface in self.leases.keys().collect::<Result<Vec<_>, _>>()? {
-            if new.remove(&interface).is_none() {
-                self.leases.remove(&interface)?;
-            }
-        }
-        for (interface, port) in new {
-            self.leases.insert(interface, &lease_row(&port.addresses, tick + INITIAL_LEASE_TICKS), 0)?;
-        }
-        Ok(())
-    }
-}
-
-fn current_tick() -> io::Result<u32> {
-    let uptime = Duration::from(clock_gettime(ClockId::CLOCK_MONOTONIC)?);
-    u32::try_from(uptime.as_nanos() >> TICK_BITS).map_err(io::Error::other)
-}
-
-fn lease_row(addresses: &BTreeSet<IpAddr>, expiry: u32) -> [u8; LEASES_BYTES] {
-    let ipv4 = addresses.iter().find(|address| address.is_ipv4());
-    let mut ipv6: Vec<_> = addresses.iter().filter(|address| address.is_ipv6()).collect();
-    // A link-local address is the last in order, but the one that a guest needs most.
-    ipv6.sort_by_key(|address| Reverse(**address));
-    let mut row = [0; LEASES_BYTES];
-    let slots = [ipv4].into_iter().chain(ipv6.into_iter().map(Some));
-    for (slot, address) in row.as_chunks_mut::<LEASE_BYTES>().0.iter_mut().zip(slots) {
-        if let Some(address) = address {
-            *slot = concat_padded(&[&octets(*address), &expiry.to_ne_bytes()]);
-        }
-    }
-    row
-}
-
-fn parse_leases(row: &[u8], tick: u32) -> BTreeSet<IpAddr> {
-    let is_current =
-        |slot: &[u8]| read_array(slot, 16).is_some_and(|expiry| u32::from_ne_bytes(expiry) > tick);
-    let (slots, _) = row.as_chunks::<LEASE_BYTES>();
-    slots.iter().filter(|slot| is_current(*slot)).filter_map(|slot| read_address(slot, 0)).collect()
 }
 
 fn lan_key(interface: u32, vlan: u16) -> [u8; 8] {
@@ -203,9 +148,15 @@ fn lan_key(interface: u32, vlan: u16) -> [u8; 8] {
 
 fn lan_rows(lans: &Lans) -> BTreeMap<[u8; 8], [u8; 16]> {
     let mut rows = BTreeMap::new();
+    let is_node_open = u8::from(lans.is_node_open);
     for (network, lan) in &lans.networks {
         let row = |first_port: u32, link: u8| {
-            concat_padded(&[&network.to_ne_bytes(), &first_port.to_ne_bytes(), &lan.mac, &[link]])
+            concat_padded(&[
+                &network.to_ne_bytes(),
+                &first_port.to_ne_bytes(),
+                &lan.mac,
+                &[link, is_node_open],
+            ])
         };
         if let Some(bridge) = lan.bridge {
             rows.insert(lan_key(bridge, lan.vlan), row(0, LINK_BRIDGE));
@@ -247,16 +198,7 @@ fn mac_rows(lans: &Lans) -> BTreeMap<[u8; 12], [u8; 4]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn leases_round_trip_until_they_expire() {
-        for texts in [&["192.0.2.5", "2001:db8::5", "fe80::5"][..], &["2001:db8::5"], &[]] {
-            let addresses: BTreeSet<IpAddr> = texts.iter().map(|text| text.parse().unwrap()).collect();
-            let row = lease_row(&addresses, 100);
-            assert_eq!(parse_leases(&row, 99), addresses);
-            assert_eq!(parse_leases(&row, 100), BTreeSet::new());
-        }
-    }
+    use crate::records::read_array;
 
     #[test]
     fn ports_form_one_list_per_network() {

@@ -25,6 +25,7 @@ mod isolation;
 mod kernel;
 mod lans;
 mod layout;
+mod leases;
 mod merge;
 mod records;
 mod table;
@@ -43,6 +44,7 @@ pub use self::{
     kernel::Kernel,
     lans::{LAN_PORTS_MAX, Lan, LanPort, Lans},
     layout::vlan_interface,
+    leases::LanEvidence,
     records::{Event, Record, Records, Traffic},
     tables::table_usage,
     test_run::{Decision, Disposition, Step, TestRun},

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The names of the maps that the program writes, of its settings, and of those that hold no [`Rows`].
-pub(crate) const STATE_MAPS: [&str; 24] = [
+pub(crate) const STATE_MAPS: [&str; 27] = [
     "settings",
     "flows",
     "usage",
@@ -37,6 +37,7 @@ pub(crate) const STATE_MAPS: [&str; 24] = [
     "meters",
     "host_total",
     "forwards",
+    "forward_targets",
     "lans",
     "lan_ports",
     "lan_macs",
@@ -44,6 +45,8 @@ pub(crate) const STATE_MAPS: [&str; 24] = [
     "lan_stations",
     "lan_neighbors",
     "leases",
+    "lan_evidence",
+    "lan_uses",
 ];
 /// The names of the maps that hold [`Rows`].
 pub(crate) const ROW_MAPS: [&str; 12] = [

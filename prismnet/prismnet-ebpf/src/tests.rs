@@ -2,11 +2,14 @@
 
 mod differential;
 mod expiry;
+mod forwards;
 mod frames;
 mod isolation;
+mod lans;
 mod node;
 mod pinning;
 mod records;
+mod routed;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

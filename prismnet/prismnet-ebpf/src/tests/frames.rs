@@ -138,6 +138,23 @@ fn neighbor(is_solicitation: bool, target: Ipv6Addr, mac: Option<Mac>) -> Vec<u8
     [&[kind, 0, 0, 0, 0, 0, 0, 0][..], &target.octets(), &option].concat()
 }
 
+/// Encodes a TCP or UDP packet whose fixed header is followed by `bytes`: TCP's options, or UDP's payload.
+pub(super) fn frame_with(packet: &Packet, bytes: &[u8]) -> Vec<u8> {
+    let Content::Ip(ip) = &packet.content else { panic!("expected an IP packet") };
+    let (protocol, mut body, checksum_offset) = body(ip, 0);
+    body.extend(bytes);
+    let body_bytes = body.len();
+    match ip.payload {
+        Payload::Tcp { .. } => body[12] = u8::try_from(body_bytes * 4).unwrap(),
+        _ => body[4..6].copy_from_slice(&length(body_bytes)),
+    }
+    let addresses = [octets(ip.from), octets(ip.to)].concat();
+    let checksum = !sum(&checksum_input(&addresses, protocol, &body));
+    body[checksum_offset.unwrap()..][..2].copy_from_slice(&checksum.to_be_bytes());
+    let encode = if ip.from.is_ipv4() { ipv4 } else { ipv6 };
+    [&frame(packet)[..ETHERNET_BYTES], &encode(ip, protocol, &addresses, &body)].concat()
+}
+
 /// Verifies an output frame's checksums, and returns its source and destination addresses.
 pub(super) fn verify(frame: &[u8]) -> (IpAddr, IpAddr) {
     let packet = &frame[ETHERNET_BYTES..];

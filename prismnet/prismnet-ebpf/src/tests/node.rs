@@ -9,7 +9,7 @@ use std::{
 
 use aya::{
     Ebpf, EbpfLoader, TestRun as _, TestRunOptions,
-    maps::{Array, MapData},
+    maps::{Array, HashMap, MapData},
     programs::SchedClassifier,
 };
 use prismnet_fabric::{
@@ -20,11 +20,13 @@ use prismnet_fabric::{
 use uuid::Uuid;
 
 use crate::{
-    Record, Records, TestRun,
+    Forward, Lans, Record, Records, TestRun,
     expiry::Expiry,
+    forwards::ForwardMap,
     hooks,
     isolation::{Isolation, IsolationMaps},
     kernel,
+    lans::LanMaps,
     tables::{Tables, take_map},
     test_run::{Origin, Steps},
 };
@@ -33,10 +35,13 @@ use crate::{
 pub(super) const OVERLAY: u32 = 77;
 pub(super) const SERVICES: u32 = 78;
 const FRAME_BYTES_MAX: usize = 4_096;
-/// The size of `struct __sk_buff`, and the offsets of its interface and control block.
+/// The size of `struct __sk_buff`, and the offsets of its mark, interface and control block.
 const CONTEXT_BYTES: usize = 192;
+const MARK_OFFSET: usize = 8;
 const INTERFACE_OFFSET: usize = 36;
 const CONTROL_BLOCK_OFFSET: usize = 48;
+/// `LAN_MARK` in `bpf/lan_maps.h`.
+const LAN_MARK: u32 = 0x504e_4c41;
 /// The return code for a frame that the program leaves to the host.
 const TC_ACT_UNSPEC: u32 = u32::MAX;
 
@@ -61,6 +66,8 @@ pub(super) struct TestNode {
     tables: Tables,
     pub(super) isolation: IsolationMaps,
     pub(super) records: Records,
+    pub(super) lans: LanMaps,
+    forwards: ForwardMap,
     steps: Steps,
     pub(super) local: LocalState,
     _expiry: Expiry,
@@ -85,7 +92,10 @@ pub(super) fn load() -> TestNode {
     let steps = Steps(take_map(&mut program, "steps").unwrap());
     let isolation = IsolationMaps::new(&mut program).unwrap();
     let expiry = Expiry::start(&mut program).unwrap();
-    TestNode { program, isolation, tables, records, steps, local: LocalState::default(), _expiry: expiry }
+    let lans = LanMaps::new(&mut program).unwrap();
+    let forwards = ForwardMap::new(&mut program).unwrap();
+    let local = LocalState::default();
+    TestNode { program, isolation, tables, records, lans, forwards, steps, local, _expiry: expiry }
 }
 
 impl TestNode {
@@ -115,6 +125,28 @@ impl TestNode {
     pub(super) fn isolate(&mut self, isolation: &Isolation) {
         self.isolation.apply(isolation).unwrap();
         self.tables.next_epoch().unwrap();
+    }
+
+    pub(super) fn set_forwards(&mut self, forwards: &[Forward]) {
+        self.forwards.apply(forwards).unwrap();
+        self.tables.next_epoch().unwrap();
+    }
+
+    pub(super) fn set_lans(&mut self, lans: Lans) {
+        self.lans.apply(lans).unwrap();
+        for (_, name) in self.lans.attachments() {
+            hooks::load_entry_point(&mut self.program, name).unwrap();
+        }
+    }
+
+    /// Deletes a port's flows but not their SNAT mappings, as their timers do first.
+    pub(super) fn expire_flows(&mut self, interface: u32) {
+        let flows = self.program.map_mut("flows").unwrap();
+        let mut flows: HashMap<&mut MapData, [u8; 44], [u8; 176]> = flows.try_into().unwrap();
+        let keys: Vec<_> = flows.keys().map(Result::unwrap).collect();
+        for key in keys.iter().filter(|key| key[32..36] == interface.to_ne_bytes()) {
+            flows.remove(key).unwrap();
+        }
     }
 
     /// Overwrites the node's total flow counter.
@@ -187,6 +219,21 @@ impl TestNode {
         self.run("prismnet_overlay", OVERLAY, control_block, frame).unwrap()
     }
 
+    /// Processes a frame from a guest in a LAN network.
+    pub(super) fn send_to_lan(&self, interface: u32, frame: &[u8]) -> Outcome {
+        self.run("prismnet_from_lan_port", interface, [0; 5], frame).unwrap().0
+    }
+
+    /// Processes a frame from a LAN for the guest whose interface is loopback.
+    pub(super) fn deliver_from_lan(&self, frame: &[u8]) {
+        assert_eq!(self.run("prismnet_to_lan_port", 1, [0; 5], frame), None);
+    }
+
+    /// Processes a frame that the node sends at loopback. Returns it if it turns back into the node.
+    pub(super) fn send_from_node(&self, frame: &[u8]) -> Option<Vec<u8>> {
+        self.run_raw("prismnet_asking", 0, [0; 5], frame).map(|(_, frame)| frame)
+    }
+
     /// Runs one entry point on a frame. Returns `None` if the program passes it to the host's stack.
     fn run(
         &self,
@@ -195,8 +242,23 @@ impl TestNode {
         control_block: [u32; 5],
         frame: &[u8],
     ) -> Option<(Outcome, Vec<u8>)> {
-        let entry_point = <&SchedClassifier>::try_from(self.program.program(entry_point).unwrap()).unwrap();
+        let (words, frame) = self.run_raw(entry_point, interface, control_block, frame)?;
+        Some((parse_outcome(words), frame))
+    }
+
+    /// Like [`Self::run`], but returns the start of the control block in place of the outcome.
+    fn run_raw(
+        &self,
+        entry_point: &str,
+        interface: u32,
+        control_block: [u32; 5],
+        frame: &[u8],
+    ) -> Option<([[u8; 4]; 3], Vec<u8>)> {
         let mut context = [0; CONTEXT_BYTES];
+        if entry_point == "prismnet_to_lan_port" {
+            context[MARK_OFFSET..MARK_OFFSET + 4].copy_from_slice(&LAN_MARK.to_ne_bytes());
+        }
+        let entry_point = <&SchedClassifier>::try_from(self.program.program(entry_point).unwrap()).unwrap();
         let mut context_out = [0; CONTEXT_BYTES];
         context[INTERFACE_OFFSET..INTERFACE_OFFSET + 4].copy_from_slice(&interface.to_ne_bytes());
         let control_block = control_block.map(u32::to_ne_bytes).concat();
@@ -216,7 +278,7 @@ impl TestNode {
             let offset = CONTROL_BLOCK_OFFSET + 4 * index;
             context_out[offset..offset + 4].try_into().unwrap()
         };
-        (result.return_value != TC_ACT_UNSPEC).then(|| (parse_outcome([0, 1, 2].map(read_word)), frame_out))
+        (result.return_value != TC_ACT_UNSPEC).then(|| ([0, 1, 2].map(read_word), frame_out))
     }
 }
 
