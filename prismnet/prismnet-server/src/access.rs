@@ -55,8 +55,20 @@ impl AccessState {
         let links = self.hosts.values().flat_map(|host| &host.links);
         let file_servers = links.flat_map(|links| &links.exposure.file_servers);
         let backup_servers = self.policy.backup_servers.values().flat_map(BTreeMap::values).flatten();
-        let nodes: BTreeSet<IpAddr> = self.hosts.values().flat_map(addresses).collect();
+        let nodes = self.node_addresses();
         file_servers.chain(backup_servers).filter(|server| !nodes.contains(*server)).copied().collect()
+    }
+
+    /// Whether guests may reach all of a node's addresses.
+    pub(crate) fn is_node_open(&self, node: &str) -> bool {
+        let is_blocked =
+            |host| addresses(host).into_iter().any(|address| covers(&self.policy.blocked, address));
+        !self.policy.is_closed && self.hosts.get(node).is_some_and(|host| !is_blocked(host))
+    }
+
+    /// Returns the addresses of all nodes.
+    pub(crate) fn node_addresses(&self) -> BTreeSet<IpAddr> {
+        self.hosts.values().flat_map(addresses).collect()
     }
 
     /// Whether an address is in a private range or in a network of a node, unlike that of a public provider.
@@ -303,6 +315,15 @@ mod tests {
         assert!(access.is_closed(ip("172.17.0.9"), true));
         assert!(!access.is_closed(ip("172.17.0.9"), false));
         assert!(!access.is_closed(ip("192.0.2.9"), true));
+    }
+
+    #[test]
+    fn node_with_a_blocked_address_is_not_open() {
+        let mut state = two_nodes();
+        state.policy.blocked.insert("192.0.2.2/32".parse().unwrap());
+        assert_eq!(["192.0.2.1", "192.0.2.2"].map(|node| state.is_node_open(node)), [true, false]);
+        state.policy.is_closed = true;
+        assert!(!state.is_node_open("192.0.2.1"));
     }
 
     #[test]

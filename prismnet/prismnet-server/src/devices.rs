@@ -12,6 +12,7 @@
 mod activate;
 mod addressing;
 mod cards;
+mod carrier;
 mod command;
 mod configure;
 pub(crate) mod conntrack;

@@ -51,7 +51,7 @@ pub(crate) use self::{
     holders::{SetHolder, Standing},
     hosts::{AttachHosts, ClaimAddress, CreateVip, EnsureDefaultNetwork},
     interfaces::{ConnectSubnet, DisconnectSubnet},
-    lans::SetLanAddresses,
+    lans::LanAddressChange,
     networks::{CreateNetwork, DeleteNetwork, UpdateNetwork},
     ports::{CreatePort, DeletePort, PlugPort, UpdatePort},
     projects::{CloseProject, LimitProject},

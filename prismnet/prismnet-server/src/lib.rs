@@ -40,6 +40,7 @@ mod paths;
 mod plan;
 mod quota;
 mod reconciler;
+mod refusals;
 mod reports;
 mod server;
 mod services;

@@ -37,7 +37,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::tracer::{PacketOrigin, TraceError, Tracer};
-use self::{announcer::Announcer, drops::DropCounters, isolator::Isolator, tracer::TraceJob, worker::Worker};
+use self::{drops::DropCounters, isolator::Isolator, tracer::TraceJob, worker::Worker};
 use crate::{
     budget::Ledger,
     config::{Config, NodeConfig},
@@ -152,7 +152,7 @@ pub(crate) fn start(
     let pin_dir = Path::new(PIN_DIR).join(name.replace('.', "_"));
     let worker = Worker::new(
         DeviceConfig { node: name, data_dir: config.data_dir.clone(), pin_dir },
-        (node.clone(), Announcer::new(verdicts), uplinks),
+        (node.clone(), verdicts, uplinks),
         (service_namespace.clone(), guests),
         (reports, recorder),
         drops,

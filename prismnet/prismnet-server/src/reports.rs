@@ -8,13 +8,15 @@ use prismnet_fabric::REASONS;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::metadata::records::{FailureRecord, NodeStatusRecord};
+use crate::metadata::records::{FailureRecord, NodeStatusRecord, RefusalRecord};
 
 /// Longer failure messages are truncated.
 const MESSAGE_CHARS_MAX: usize = 300;
 /// The maximum number of distinct failure messages, chosen so that they fit in one record together with the
 /// IDs of all of a node's ports.
 const MESSAGES_MAX: usize = 200;
+/// The maximum number of ports whose refused addresses are reported.
+const REFUSALS_MAX: usize = 1_000;
 const OVERFLOW_MESSAGE: &str = "the port failed, like many others on its node; see the node's log";
 
 /// Publishes the node's status.
@@ -51,12 +53,7 @@ impl StatusReporter {
         let ports = u32::try_from(ports).unwrap_or(u32::MAX);
         let failures = group_by_message(failures);
         self.0.send_if_modified(|record| {
-            let node = record.node.clone();
-            let api = record.api.clone();
-            let dropped = record.dropped.clone();
-            let usage = record.usage.clone();
-            let next =
-                NodeStatusRecord { node, api, version, reported_unix_ms: 0, ports, failures, dropped, usage };
+            let next = NodeStatusRecord { version, ports, failures, ..record.clone() };
             let has_changed = *record != next;
             *record = next;
             has_changed
@@ -79,6 +76,13 @@ impl StatusReporter {
     /// Publishes the usage by project and budget.
     pub(crate) fn set_usage(&self, usage: BTreeMap<String, BTreeMap<String, u64>>) {
         self.0.send_if_modified(|record| std::mem::replace(&mut record.usage, usage) != record.usage);
+    }
+
+    /// Publishes the addresses that LAN guests are refused, by port.
+    pub(crate) fn set_refusals(&self, refusals: BTreeMap<Uuid, RefusalRecord>) {
+        let refusals = refusals.into_iter().take(REFUSALS_MAX).collect();
+        self.0
+            .send_if_modified(|record| std::mem::replace(&mut record.refusals, refusals) != record.refusals);
     }
 
     /// Subscribes to the current status and its changes.

@@ -52,6 +52,15 @@ pub(crate) struct Finding {
     pub(crate) nodes: Vec<String>,
 }
 
+/// Replaces the finding that a port works on `node` with one about its guest.
+pub(crate) fn report_on_guest(findings: &mut [Finding], node: &str, is_healthy: bool, message: String) {
+    if let Some(finding) = findings.iter_mut().find(|finding| finding.is_healthy && finding.nodes == [node]) {
+        finding.is_healthy = is_healthy;
+        finding.message = message;
+    }
+    findings.sort_by_key(|finding| finding.is_healthy);
+}
+
 /// A port's health on one node, with an explanation.
 type Reason<'a> = (PortHealth, &'a str);
 
@@ -175,6 +184,7 @@ mod tests {
             claim_macs: BTreeMap::new(),
             link_local: BTreeSet::new(),
             is_dhcp_server: false,
+            is_stopped: false,
             forwards: Vec::new(),
             claims: [].into(),
             network: Uuid::now_v7(),

@@ -9,6 +9,7 @@ mod access;
 mod blockers;
 mod forwards;
 mod hosts;
+mod lans;
 mod missing_routes;
 mod probe;
 mod report;
@@ -105,6 +106,9 @@ impl TenantView {
     /// Evaluates a query. Fails if an address belongs to several ports or the query is invalid.
     pub(crate) fn diagnose(&self, query: &ReachabilityQuery) -> Result<Diagnosis, EditError> {
         let ReachabilityQuery { from, to, traffic } = *query;
+        if let Some(diagnosis) = self.diagnose_refusal(query) {
+            return Ok(diagnosis);
+        }
         let preferred_network = match to {
             QueryEndpoint::Port(id) => self.desired.network_of(id),
             QueryEndpoint::Address(_) | QueryEndpoint::Host => None,
@@ -188,6 +192,7 @@ impl TenantView {
         to: QueryEndpoint,
         traffic: Traffic,
     ) -> Result<Diagnosis, EditError> {
+        let to = self.forwarded_port(to, traffic).map_or(to, QueryEndpoint::Port);
         let (id, requested_address) = self.resolve_destination(to)?;
         let name = self.port_name(id);
         let target_name =

@@ -28,7 +28,7 @@ pub(super) enum Command {
     Add(Selection),
     /// List forwarded ports.
     List,
-    /// Stop forwarding ports. Open connections continue.
+    /// Stop forwarding ports. Open TCP connections continue, and UDP flows end.
     Remove(Selection),
 }
 

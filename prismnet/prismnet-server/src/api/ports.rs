@@ -18,8 +18,9 @@ use crate::{
         keys::Kind,
         records::{BindingRecord, PortRecord},
     },
+    refusals,
     spec::{self, InvalidField, quoted},
-    status::{PortHealth, PortStatusInput},
+    status::{PortHealth, PortStatusInput, report_on_guest},
 };
 
 impl Api {
@@ -181,7 +182,18 @@ impl Ports for Api {
         let nodes = self.nodes.living().await.map_err(EditError::from)?;
         let subject = PortStatusInput::new(&port, &network);
         let is_active = subject.health(&nodes) == PortHealth::Healthy;
-        let findings = subject.findings(&nodes).into_iter().map(wire::finding).collect();
+        let mut findings = subject.findings(&nodes);
+        if let Some((node, refusal)) = subject.node.zip(refusals::find(id, &port.record, &nodes)) {
+            let name = if port.record.name.is_empty() { id.to_string() } else { port.record.name.clone() };
+            let message = match refusals::explain(refusal, &name, &port.record) {
+                (reason, Some(fix)) => {
+                    format!("{reason}; to allow it: {fix} --project {}", self.projects.name(&project))
+                }
+                (reason, None) => reason,
+            };
+            report_on_guest(&mut findings, node, !refusal.is_blocking, message);
+        }
+        let findings = findings.into_iter().map(wire::finding).collect();
         Ok(Response::new(GetPortStatusResponse { port: Some(wire::port(port)), is_active, findings }))
     }
 }

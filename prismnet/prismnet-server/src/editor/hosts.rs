@@ -194,15 +194,16 @@ impl Transaction<'_, '_> {
             .collect())
     }
 
-    /// Returns the addresses that must not be allocated in a subnet: the nodes' own, if the network is
-    /// physical.
+    /// Returns the addresses that must not be allocated in a subnet: the nodes' own, if the subnet is routed or
+    /// its network is physical.
     pub(super) async fn reserved_addresses(
         &self,
         subnet: &Stored<SubnetRecord>,
     ) -> Result<BTreeSet<IpAddr>, StoreError> {
         let key = keys::object(Kind::Network, &subnet.project, subnet.record.network);
         let network = self.records.peek::<NetworkRecord>(&key).await?;
-        match network.is_some_and(|(_, network)| network.physical.is_some()) && !self.may_share_node_address {
+        let is_physical = network.is_some_and(|(_, network)| network.physical.is_some());
+        match (is_physical || subnet.record.is_routed) && !self.may_share_node_address {
             true => self.node_addresses().await,
             false => Ok(BTreeSet::new()),
         }

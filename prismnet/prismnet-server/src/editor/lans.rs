@@ -14,36 +14,54 @@ use crate::{
     spec::{InvalidField, name_or_id},
 };
 
-/// Records the addresses that a guest has from its LAN.
+/// A change to the addresses of a LAN port. It does nothing if its premise no longer holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct SetLanAddresses {
-    pub(crate) port: Uuid,
-    /// The node on which the port is attached, if any. Nothing changes if the port has moved since.
-    pub(crate) node: Option<String>,
-    pub(crate) addresses: BTreeSet<IpAddr>,
+pub(crate) enum LanAddressChange {
+    /// Records what `node` has seen of the guest, if the port is still attached there.
+    Publish { port: Uuid, node: String, addresses: BTreeSet<IpAddr>, is_stopped: bool },
+    /// Takes an address from a port whose guest is off the LAN, or is still on `failed_node`.
+    Yield { port: Uuid, address: IpAddr, failed_node: Option<String> },
 }
 
-impl Change for SetLanAddresses {
+impl LanAddressChange {
+    pub(crate) fn port(&self) -> Uuid {
+        let (Self::Publish { port, .. } | Self::Yield { port, .. }) = self;
+        *port
+    }
+}
+
+impl Change for LanAddressChange {
     type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        let (version, before): (_, PortRecord) = transaction.object(Kind::Port, self.port).await?;
-        if before.binding.as_ref().map(|binding| &binding.machine) != self.node.as_ref() {
-            return Ok(());
+        let (version, before): (_, PortRecord) = transaction.object(Kind::Port, self.port()).await?;
+        let is_on = |node: &String| before.binding.as_ref().is_some_and(|binding| binding.machine == *node);
+        let mut record = before.clone();
+        match self {
+            Self::Publish { node, addresses, is_stopped, .. } if is_on(node) => {
+                let (routable, link_local): (BTreeSet<_>, _) =
+                    addresses.iter().partition(|address| is_routable(**address));
+                record.addresses.clear();
+                for address in routable {
+                    let address = FixedAddress { subnet: before.network, address };
+                    transaction.ensure_free(address, &before.addresses).await?;
+                    record.addresses.push(address);
+                }
+                record.link_local = link_local;
+                record.is_stopped = *is_stopped;
+            }
+            Self::Yield { address, failed_node, .. }
+                if before.is_off_lan() || failed_node.as_ref().is_some_and(is_on) =>
+            {
+                record.addresses.retain(|fixed| fixed.address != *address);
+                record.link_local.remove(address);
+            }
+            Self::Publish { .. } | Self::Yield { .. } => {}
         }
-        let (routable, link_local): (BTreeSet<_>, _) =
-            self.addresses.iter().partition(|address| is_routable(**address));
-        let mut addresses = Vec::new();
-        for address in routable {
-            let address = FixedAddress { subnet: before.network, address };
-            transaction.ensure_free(address, &before.addresses).await?;
-            addresses.push(address);
-        }
-        let record = PortRecord { addresses, link_local, ..before.clone() };
         if record == before {
             return Ok(());
         }
-        transaction.change_port(self.port, (version, &before), &record).await
+        transaction.change_port(self.port(), (version, &before), &record).await
     }
 }
 

@@ -228,7 +228,7 @@ impl Change for PlugPort {
             return Err(EditError::in_use(Kind::Port, "node", &current.machine));
         }
         let stamp = transaction.restamp(&before.stamp);
-        let record = PortRecord { binding: self.binding.clone(), stamp, ..before };
+        let record = PortRecord { binding: self.binding.clone(), is_stopped: false, stamp, ..before };
         let key = keys::object(Kind::Port, transaction.project, self.id);
         transaction.records.replace(key, version, &record)?;
         Ok(record)

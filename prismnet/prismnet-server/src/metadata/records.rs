@@ -160,6 +160,9 @@ pub(crate) struct PortRecord {
     /// The guest may serve DHCP and advertise itself as a router in a LAN network.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_dhcp_server: bool,
+    /// In a LAN network, the port's node has seen that the guest is not running.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_stopped: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) forwards: Vec<ForwardRecord>,
     /// Port security: the port may send only from its own addresses, and `groups` apply to it.
@@ -197,6 +200,18 @@ pub(crate) struct PortRecord {
 }
 
 impl PortRecord {
+    /// Whether an allowed address pair covers the address at the port's own MAC address.
+    pub(crate) fn allows(&self, address: IpAddr) -> bool {
+        self.pairs
+            .iter()
+            .any(|pair| pair.mac.is_none_or(|mac| mac == self.mac) && pair.prefix.contains(&address))
+    }
+
+    /// Whether the guest of a port in a LAN network cannot be using its addresses.
+    pub(crate) fn is_off_lan(&self) -> bool {
+        self.binding.is_none() || self.is_stopped || !self.is_enabled
+    }
+
     /// Whether the port is the one of the resource with this ID.
     pub(crate) fn is_for(&self, id: &str) -> bool {
         let device = self.alias.and_then(|_| self.device_id.strip_prefix("lb-")).unwrap_or(&self.device_id);
@@ -503,6 +518,29 @@ pub(crate) struct NodeStatusRecord {
     /// Usage by project and budget.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) usage: BTreeMap<String, BTreeMap<String, u64>>,
+    /// Keyed by port.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) refusals: BTreeMap<Uuid, RefusalRecord>,
+}
+
+/// An address that a guest in a LAN network wants but may not use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RefusalRecord {
+    pub(crate) address: IpAddr,
+    pub(crate) cause: RefusalCause,
+    /// The guest uses no other IPv4 address.
+    pub(crate) is_blocking: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum RefusalCause {
+    /// It is neither the guest's lease nor one of its allowed addresses.
+    NotAllowed,
+    /// Another guest or device has it.
+    Taken,
+    /// It is one of the cloud's own.
+    Reserved,
 }
 
 /// An error shared by one or more ports.

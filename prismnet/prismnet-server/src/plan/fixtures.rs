@@ -124,6 +124,7 @@ pub(crate) fn port((network, subnet): (Uuid, Uuid), address: IpAddr, node: &str)
         claim_macs: BTreeMap::new(),
         link_local: BTreeSet::new(),
         is_dhcp_server: false,
+        is_stopped: false,
         forwards: Vec::new(),
         bandwidth_mbps: None,
         hold: None,

@@ -179,6 +179,8 @@ impl Net {
         let mut gateways: BTreeSet<IpAddr> =
             routers.flat_map(|port| &port.addresses).map(|fixed| fixed.address).collect();
         gateways.extend(&topology.gateways);
+        // A server often has the first address of its prefix. Guests can still name it as their next hop.
+        gateways.retain(|gateway| !topology.node_addresses.contains(gateway));
         let mut routes = topology.routes.clone();
         for forwarder in self.forwarders.values() {
             gateways.remove(forwarder);

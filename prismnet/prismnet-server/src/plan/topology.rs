@@ -1,6 +1,7 @@
 //! Networks without their ports: gateway addresses, routes and floating IPs. Pure.
 //!
-//! All topologies are rebuilt when a network, subnet, router or floating IP changes, which is rare.
+//! All topologies are rebuilt when a network, subnet, router or floating IP changes, or a node's IPv6
+//! address, which is rare.
 
 mod routers;
 
@@ -19,7 +20,8 @@ use uuid::Uuid;
 
 use super::hosts::{NAT_GUESTS, NAT_HOST};
 use crate::{
-    desired_state::{DesiredState, Records},
+    access::AccessState,
+    desired_state::{DesiredState, Records, Shared},
     metadata::records::{
         FloatingIpRecord, LanRecord, NetworkRecord, PhysicalRecord, RouteRecord, RouterRecord, SubnetRecord,
     },
@@ -59,6 +61,8 @@ pub(crate) struct Topology {
     pub(crate) next_hops: BTreeMap<IpNet, Option<IpAddr>>,
     /// For an external network: the networks that are reachable from it without NAT.
     pub(crate) routed: BTreeSet<Vni>,
+    /// The addresses that nodes have in its routed subnets.
+    pub(crate) node_addresses: BTreeSet<IpAddr>,
 }
 
 /// The topologies of all networks, and the records that they were built from.
@@ -70,6 +74,9 @@ pub(super) struct Topologies {
     subnets: Records<SubnetRecord>,
     routers: Records<RouterRecord>,
     pub(super) floating_ips: Records<FloatingIpRecord>,
+    access: Shared<AccessState>,
+    /// The nodes' IPv6 addresses, from `access`.
+    node_addresses: Arc<BTreeSet<IpAddr>>,
 }
 
 /// Returns `0.0.0.0/0` or `::/0`, depending on the family of `address`.
@@ -84,22 +91,33 @@ pub(super) fn default_prefix(address: IpAddr) -> IpNet {
 impl Topologies {
     /// Builds the topologies for `desired`, reusing the unchanged ones.
     pub(super) fn next(&self, desired: &DesiredState) -> Self {
-        let DesiredState { networks, subnets, routers, floating_ips, .. } = desired;
-        let is_unchanged = self.networks.ptr_eq(networks)
+        let DesiredState { networks, subnets, routers, floating_ips, access, .. } = desired;
+        let node_addresses = match self.access.ptr_eq(access) {
+            true => Arc::clone(&self.node_addresses),
+            false => Arc::new(access.node_addresses().into_iter().filter(IpAddr::is_ipv6).collect()),
+        };
+        let is_unchanged = self.node_addresses == node_addresses
+            && self.networks.ptr_eq(networks)
             && self.subnets.ptr_eq(subnets)
             && self.routers.ptr_eq(routers)
             && self.floating_ips.ptr_eq(floating_ips);
-        let all = if is_unchanged { self.all.clone() } else { self.rebuild(desired) };
+        let all = if is_unchanged { self.all.clone() } else { self.rebuild(desired, &node_addresses) };
         Self {
             all,
             networks: networks.clone(),
             subnets: subnets.clone(),
             routers: routers.clone(),
             floating_ips: floating_ips.clone(),
+            access: access.clone(),
+            node_addresses,
         }
     }
 
-    fn rebuild(&self, desired: &DesiredState) -> BTreeMap<Uuid, Arc<Topology>> {
+    fn rebuild(
+        &self,
+        desired: &DesiredState,
+        node_addresses: &BTreeSet<IpAddr>,
+    ) -> BTreeMap<Uuid, Arc<Topology>> {
         let mut topologies: BTreeMap<Uuid, Topology> =
             desired.networks.iter().map(|(id, record)| (*id, Topology::new(record))).collect();
         for (id, subnet) in desired.subnets.iter() {
@@ -118,7 +136,7 @@ impl Topologies {
             }
         }
         for subnet in desired.subnets.values().filter(|subnet| subnet.is_routed) {
-            add_routed_subnet(subnet, &mut topologies);
+            add_routed_subnet(subnet, node_addresses, &mut topologies);
         }
         for floating_ip in desired.floating_ips.values() {
             add_floating_ip(floating_ip, desired, &mut topologies);
@@ -187,13 +205,21 @@ impl Topology {
 
 /// Routes a subnet through the external network that stands for each node's IPv6 default route. That network
 /// has no gateway, so the node's routing table selects the next hop.
-fn add_routed_subnet(subnet: &SubnetRecord, topologies: &mut BTreeMap<Uuid, Topology>) {
+fn add_routed_subnet(
+    subnet: &SubnetRecord,
+    node_addresses: &BTreeSet<IpAddr>,
+    topologies: &mut BTreeMap<Uuid, Topology>,
+) {
     let Some(topology) = topologies.get_mut(&subnet.network).filter(|topology| topology.physical.is_none())
     else {
         return;
     };
     let outside = Hop::Outside { network: ROUTED_NETWORK, from: None };
     topology.routes.entry(default_prefix(subnet.cidr.addr())).or_insert(outside);
+    for address in node_addresses.iter().filter(|address| subnet.cidr.contains(*address)) {
+        topology.routes.insert((*address).into(), outside);
+        topology.node_addresses.insert(*address);
+    }
     let vni = topology.vni;
     let external = topologies.entry(ROUTED_ID).or_insert_with(|| Topology {
         vni: ROUTED_NETWORK,

@@ -33,14 +33,16 @@ pub(super) fn lans(plan: &Plan, state: &DeviceState) -> Lans {
             let mut port = LanPort::default();
             port.mac = record.mac.0;
             port.may_serve = record.is_dhcp_server || !record.is_guarded;
-            port.addresses =
-                published(record).into_iter().filter(|address| !is_paired(record, *address)).collect();
+            port.addresses = published(record);
+            // An allowed IPv4 address is no lease, and ends with its permission.
+            port.addresses.retain(|address| address.is_ipv6() || !record.allows(*address));
             lan.ports.insert(device.interface, port);
         }
         lans.networks.insert(*vni, lan);
     }
     if !lans.networks.is_empty() {
         lans.reserved = reserved_addresses(plan);
+        lans.is_node_open = plan.access.is_node_open(plan.node());
     }
     lans
 }
@@ -50,13 +52,8 @@ pub(super) fn published(record: &PortRecord) -> BTreeSet<IpAddr> {
     record.addresses.iter().map(|fixed| fixed.address).chain(record.link_local.iter().copied()).collect()
 }
 
-/// Whether an allowed address pair covers exactly this address, so that it is no lease.
-pub(super) fn is_paired(record: &PortRecord, address: IpAddr) -> bool {
-    record.pairs.iter().any(|pair| pair.prefix == address.into())
-}
-
 /// Returns the addresses of the nodes and their load balancers, and all that are taken in physical networks.
-fn reserved_addresses(plan: &Plan) -> BTreeSet<IpAddr> {
+pub(super) fn reserved_addresses(plan: &Plan) -> BTreeSet<IpAddr> {
     let mut addresses = BTreeSet::new();
     for host in plan.access.hosts.values() {
         addresses.insert(host.address);

@@ -1,75 +1,170 @@
-//! Copies the addresses that the program has seen guests get from their LANs into the ports' records.
+//! Keeps the records of LAN ports in line with the addresses that their guests have and use.
 //!
-//! Lists, names, load balancers and the other nodes read them there. Guests use them without that.
+//! Lists, names, load balancers and the other nodes read the addresses there. A guest uses its own without
+//! that, unless another port must yield it first. `decision` has the rules, and `probes` asks guests which
+//! addresses they still have.
 
-use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
+mod decision;
+mod probes;
 
+use std::{
+    cell::LazyCell,
+    collections::BTreeMap,
+    mem,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use photon_registry::Verdicts;
 use photon_runtime::errors::chain;
 use prismnet_ebpf::Kernel;
 use tokio::{sync::watch, time::sleep};
 use uuid::Uuid;
 
-use super::lans::{is_paired, published};
+use self::{
+    decision::{Decision, Lan, Observation},
+    probes::Prober,
+};
 use crate::{
-    devices::DeviceState,
-    editor::{Author, Editor, SetLanAddresses},
-    metadata::records::PortRecord,
-    plan::{Net, Plan},
+    devices::{DeviceState, Devices},
+    editor::{Author, Editor, LanAddressChange},
+    metadata::records::{PortRecord, RefusalRecord},
+    plan::Plan,
 };
 
 /// The delays after each write and after each round, so that guests cannot flood the store.
 const WRITE_PAUSE: Duration = Duration::from_millis(20);
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
+/// How long a port must lack a carrier before its guest counts as stopped. This bridges a restart.
+const STOP_DELAY: Duration = Duration::from_secs(2);
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
+/// How long a guest that seems to have left its address is probed on every pass, before that is believed.
+const CONFIRMATION_DELAY: Duration = Duration::from_secs(2);
 
 /// Changes to records, each with the port's project.
-pub(super) type LeaseChanges = Vec<(Arc<String>, SetLanAddresses)>;
+pub(super) type LeaseChanges = Vec<(Arc<String>, LanAddressChange)>;
 
-/// Compares the local ports' leases with their records.
-pub(super) fn pending(plan: &Plan, state: &DeviceState, kernel: &Kernel) -> LeaseChanges {
-    let mut pending = Vec::new();
-    for (_, net) in state.lans.keys().filter_map(|vni| plan.needed.get(vni)) {
-        for id in net.plugs.keys() {
-            // A port beyond the network's limit has no leases.
-            let leases = state.local.devices.get(id).and_then(|device| kernel.leases(device.interface).ok());
-            pending.extend(leases.map(|leases| changes(net, *id, leases)).unwrap_or_default());
-        }
-    }
-    let with_project = |change: SetLanAddresses| Some((Arc::clone(plan.projects.get(&change.port)?), change));
-    pending.into_iter().filter_map(with_project).collect()
+/// Follows the local guests of LAN networks.
+#[derive(Debug)]
+pub(super) struct LeaseTracker {
+    verdicts: Verdicts,
+    changes: watch::Sender<LeaseChanges>,
+    prober: Prober,
+    /// Keyed by interface.
+    timers: BTreeMap<u32, Timers>,
 }
 
-/// Returns the changes that give a port its addresses. A detached port loses an address that the LAN has
-/// given to another; an attached one keeps it.
-fn changes(net: &Net, id: Uuid, leases: BTreeSet<IpAddr>) -> Vec<SetLanAddresses> {
-    let Some(record) = net.ports().get(&id) else { return Vec::new() };
-    let mut addresses = with_static_addresses(record, leases);
-    let mut changes = Vec::new();
-    if addresses == published(record) {
-        return changes;
-    }
-    for (other_id, other) in net.ports().iter().filter(|(other_id, _)| **other_id != id) {
-        let held = published(other);
-        if other.binding.is_some() {
-            addresses.retain(|address| !held.contains(address));
-        } else if !held.is_disjoint(&addresses) {
-            changes.push(SetLanAddresses { port: *other_id, node: None, addresses: &held - &addresses });
-        }
-    }
-    if addresses != published(record) {
-        let node = record.binding.as_ref().map(|binding| binding.machine.clone());
-        changes.push(SetLanAddresses { port: id, node, addresses });
-    }
-    changes
+#[derive(Debug, Default)]
+struct Timers {
+    carrier_lost_at: Option<Instant>,
+    probed_at: Option<Instant>,
+    /// Since when the guest seems to have left its published IPv4 address.
+    doubted_at: Option<Instant>,
 }
 
-/// An allowed address may be shared, so it counts as the guest's own only if it has no IPv4 lease.
-fn with_static_addresses(record: &PortRecord, mut addresses: BTreeSet<IpAddr>) -> BTreeSet<IpAddr> {
-    addresses.retain(|address| address.is_ipv4() || !is_paired(record, *address));
-    if !addresses.iter().any(IpAddr::is_ipv4) {
-        let mut own = record.pairs.iter().filter(|pair| pair.mac.is_none()).map(|pair| pair.prefix.addr());
-        addresses.extend(own.find(|address| address.is_ipv4() && is_paired(record, *address)));
+/// Starts, keeps or clears a timer. Returns whether its condition has held for `delay`.
+fn has_held(since: &mut Option<Instant>, condition: bool, delay: Duration) -> bool {
+    *since = condition.then(|| since.unwrap_or_else(Instant::now));
+    since.is_some_and(|since| since.elapsed() >= delay)
+}
+
+impl LeaseTracker {
+    pub(super) fn new(verdicts: Verdicts) -> Self {
+        Self {
+            verdicts,
+            changes: watch::Sender::default(),
+            prober: Prober::default(),
+            timers: BTreeMap::new(),
+        }
     }
-    addresses
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<LeaseChanges> {
+        self.changes.subscribe()
+    }
+
+    /// Compares the local guests with their records, and queues the changes. Returns the refused addresses.
+    pub(super) fn update(
+        &mut self,
+        plan: &Plan,
+        state: &DeviceState,
+        kernel: &mut Kernel,
+        devices: &mut Devices,
+    ) -> BTreeMap<Uuid, RefusalRecord> {
+        let mut previous = mem::take(&mut self.timers);
+        let mut changes = Vec::new();
+        let mut refusals = BTreeMap::new();
+        let is_down = |node: &str| {
+            node != plan.node() && (self.verdicts.has(node) || plan.nodes().all(|name| name != node))
+        };
+        let reserved = LazyCell::new(|| super::lans::reserved_addresses(plan));
+        let is_reserved = |address| reserved.contains(&address);
+        for (_, net) in state.lans.keys().filter_map(|vni| plan.needed.get(vni)) {
+            let lan = Lan::new(net.ports(), &is_down, &is_reserved);
+            for id in net.plugs.keys() {
+                let (Some(record), Some(device)) = (net.ports().get(id), state.local.devices.get(id)) else {
+                    continue;
+                };
+                let interface = device.interface;
+                let timers = previous.remove(&interface).unwrap_or_default();
+                let timers = self.timers.entry(interface).or_insert(timers);
+                let Some(observation) = observe(record, interface, timers, kernel, devices) else { continue };
+                if timers.is_probe_due(&observation) {
+                    self.prober.send(interface, record.mac, &observation.probe_targets(record));
+                }
+                let Decision { changes: port_changes, revoked, refusal } =
+                    lan.decide(*id, record, &observation);
+                if !revoked.is_empty()
+                    && let Err(error) = kernel.revoke_leases(interface, &revoked)
+                {
+                    tracing::warn!(port = %id, error = %chain(&error), "could not revoke a guest's lease");
+                }
+                changes.extend(port_changes);
+                refusals.extend(refusal.map(|refusal| (*id, refusal)));
+            }
+        }
+        let with_project =
+            |change: LanAddressChange| Some((Arc::clone(plan.projects.get(&change.port())?), change));
+        if !changes.is_empty() || !self.changes.borrow().is_empty() {
+            self.changes.send_replace(changes.into_iter().filter_map(with_project).collect());
+        }
+        refusals
+    }
+}
+
+impl Timers {
+    fn is_probe_due(&mut self, observation: &Observation) -> bool {
+        let is_confirming = self.doubted_at.is_some() && !observation.has_left_address;
+        let is_due = observation.is_running
+            && (is_confirming || self.probed_at.is_none_or(|time| time.elapsed() >= PROBE_INTERVAL));
+        if is_due {
+            self.probed_at = Some(Instant::now());
+        }
+        is_due
+    }
+}
+
+/// Returns `None` for a port that has just lost its carrier, or is beyond the network's limit.
+fn observe(
+    record: &PortRecord,
+    interface: u32,
+    timers: &mut Timers,
+    kernel: &Kernel,
+    devices: &mut Devices,
+) -> Option<Observation> {
+    // In this order, a guest that starts in between does not count as stopped with a new lease.
+    let evidence = kernel.lan_evidence(interface).ok()?;
+    let is_running = devices.has_carrier(interface).ok()?;
+    let is_stopped = has_held(&mut timers.carrier_lost_at, !is_running, STOP_DELAY) || record.is_stopped;
+    if !is_running && !is_stopped {
+        return None;
+    }
+    let mut observation = Observation { is_running, evidence, ..Observation::default() };
+    let candidates = observation.candidates(record);
+    let idle_time = |address| Some((address, kernel.idle_time(interface, address)?));
+    observation.idle = candidates.into_iter().filter_map(idle_time).collect();
+    let is_doubted = is_running && observation.suggests_move(record);
+    observation.has_left_address = has_held(&mut timers.doubted_at, is_doubted, CONFIRMATION_DELAY);
+    Some(observation)
 }
 
 /// Commits the pending changes until the reconciler stops. It sends those that fail again.
@@ -88,50 +183,5 @@ pub(super) async fn publish(mut pending: watch::Receiver<LeaseChanges>, editor: 
         }
         has_logged_failure = failure.is_some();
         sleep(ROUND_PAUSE).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{
-        metadata::{
-            keys::{self, Kind},
-            records::PairRecord,
-        },
-        plan::fixtures::{self, Cloud},
-    };
-
-    fn addresses(texts: &[&str]) -> BTreeSet<IpAddr> {
-        texts.iter().map(|text| text.parse().unwrap()).collect()
-    }
-
-    #[test]
-    fn only_a_detached_port_loses_its_address() {
-        let mut cloud = Cloud::new();
-        let network = cloud.add_network(1, "192.0.2.0/24");
-        let port = cloud.add_port(network, "192.0.2.5", "host-1");
-        cloud.add_port(network, "192.0.2.6", "host-2");
-        let stopped = Uuid::now_v7();
-        let record =
-            PortRecord { binding: None, ..fixtures::port(network, "192.0.2.7".parse().unwrap(), "") };
-        cloud.put(&keys::object(Kind::Port, "shop", stopped), &record);
-        let (_, net) = &cloud.replan().needed[&1];
-        let outcome = |lease| {
-            let changes = changes(net, port, addresses(&[lease]));
-            changes.into_iter().map(|change| (change.port, change.addresses)).collect::<Vec<_>>()
-        };
-        assert_eq!(outcome("192.0.2.5"), []);
-        assert_eq!(outcome("192.0.2.6"), [(port, addresses(&[]))]);
-        assert_eq!(outcome("192.0.2.7"), [(stopped, addresses(&[])), (port, addresses(&["192.0.2.7"]))]);
-    }
-
-    #[test]
-    fn allowed_address_stands_in_for_a_missing_lease() {
-        let mut record = fixtures::port((Uuid::nil(), Uuid::nil()), "192.0.2.5".parse().unwrap(), "host-1");
-        let pair = |prefix: &str| PairRecord { prefix: prefix.parse().unwrap(), mac: None };
-        record.pairs = ["10.8.0.0/24", "192.0.2.50/32", "2001:db8::50/128"].map(pair).to_vec();
-        assert_eq!(with_static_addresses(&record, addresses(&["2001:db8::50"])), addresses(&["192.0.2.50"]));
-        assert_eq!(with_static_addresses(&record, addresses(&["192.0.2.5"])), addresses(&["192.0.2.5"]));
     }
 }

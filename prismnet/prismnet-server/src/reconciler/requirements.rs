@@ -89,6 +89,14 @@ pub(super) fn failures(plan: &Plan, errors: &DeviceErrors) -> BTreeMap<Uuid, Str
             }
         }
     }
+    for (topology, net) in plan.needed.values().filter(|(topology, _)| !topology.node_addresses.is_empty()) {
+        for (id, port) in net.plugs.keys().filter_map(|id| Some((id, net.network.ports.get(id)?))) {
+            if let Some(address) = port.addresses.intersection(&topology.node_addresses).next() {
+                let fix = "photon net port update PORT --address ADDRESS";
+                failures.insert(*id, format!("a node has {address} too; give the port another with: {fix}"));
+            }
+        }
+    }
     for (topology, net) in plan.needed.values() {
         let Some(lan) = &topology.lan else { continue };
         let guests = net.plugs.iter().filter(|(_, plug)| !matches!(plug.attachment, PlugRecord::Host { .. }));
@@ -143,7 +151,7 @@ mod tests {
         devices::DeviceError,
         metadata::{
             keys::{self, Kind},
-            records::{NetworkRecord, PhysicalRecord},
+            records::{HostRecord, NetworkRecord, PhysicalRecord, SubnetRecord},
         },
         plan::fixtures::{self, Cloud},
     };
@@ -159,6 +167,26 @@ mod tests {
         assert!(device_specs(cloud.replan(), &physical).is_same_as(&before));
         cloud.add_port(network, "10.0.0.7", "host-1");
         assert!(!device_specs(cloud.replan(), &physical).is_same_as(&before));
+    }
+
+    #[test]
+    fn node_address_in_a_routed_subnet_leads_outside_and_fails_a_port_with_it() {
+        let mut cloud = Cloud::new();
+        let (network, subnet) = cloud.add_network(1, "2001:db8:5::/64");
+        let routed = SubnetRecord { is_routed: true, ..fixtures::subnet(network, "2001:db8:5::/64") };
+        cloud.put(&keys::object(Kind::Subnet, "shop", subnet), &routed);
+        let port = cloud.add_port((network, subnet), "2001:db8:5::2", "host-1");
+        assert!(failures(cloud.replan(), &DeviceErrors::new()).is_empty());
+        for (address, has_failed) in
+            [(routed.gateway.unwrap(), false), ("2001:db8:5::2".parse().unwrap(), true)]
+        {
+            cloud.put(&keys::host("host-2"), &HostRecord { links: None, address });
+            let plan = cloud.replan();
+            let network = &plan.fabric.networks[&1];
+            assert!(matches!(network.routes[&address.into()], Hop::Outside { .. }));
+            assert!(!network.gateways.contains(&address));
+            assert_eq!(failures(plan, &DeviceErrors::new()).contains_key(&port), has_failed);
+        }
     }
 
     #[test]

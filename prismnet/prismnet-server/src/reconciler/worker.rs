@@ -12,6 +12,7 @@ use std::{
 };
 
 use metadata_store::Version;
+use photon_registry::Verdicts;
 use photon_runtime::{Condition, errors::chain};
 use prismnet_ebpf::{Hook, Kernel, TestRun};
 use tokio::sync::watch;
@@ -23,7 +24,7 @@ use super::{
     drops::DropCounters,
     isolator::Isolator,
     lans,
-    leases::{self, LeaseChanges},
+    leases::LeaseTracker,
     requirements,
     sweeper::Sweeper,
     table_guard::TableGuard,
@@ -63,7 +64,7 @@ pub(super) struct Worker {
     /// The network namespace in which the guest services listen.
     service_namespace: Option<Arc<ServiceNamespace>>,
     guests: watch::Sender<Arc<GuestDirectory>>,
-    pub(super) leases: watch::Sender<LeaseChanges>,
+    pub(super) leases: LeaseTracker,
     reports: StatusReporter,
     recorder: Recorder,
     drops: DropCounters,
@@ -104,7 +105,7 @@ enum ReconcileError {
 impl Worker {
     pub(super) fn new(
         host: DeviceConfig,
-        (config, announcer, condition): (NodeConfig, Announcer, Condition),
+        (config, verdicts, condition): (NodeConfig, Verdicts, Condition),
         (service_namespace, guests): (Option<Arc<ServiceNamespace>>, watch::Sender<Arc<GuestDirectory>>),
         (reports, recorder): (StatusReporter, Recorder),
         drops: DropCounters,
@@ -113,11 +114,11 @@ impl Worker {
         Self {
             host,
             config,
-            announcer,
+            announcer: Announcer::new(verdicts.clone()),
             condition,
             service_namespace,
             guests,
-            leases: watch::Sender::default(),
+            leases: LeaseTracker::new(verdicts),
             reports,
             recorder,
             drops,
@@ -250,9 +251,8 @@ impl Worker {
         let apply_result = apply_result.and(lans_result).and(forwards_result);
         if is_due {
             kernel.invalidate_pins();
-            let pending = leases::pending(plan, &device_state, kernel);
-            if !pending.is_empty() || !self.leases.borrow().is_empty() {
-                self.leases.send_replace(pending);
+            if let Some(devices) = &mut self.devices {
+                self.reports.set_refusals(self.leases.update(plan, &device_state, kernel, devices));
             }
             if let Err(error) = self.sweeper.sweep_if_due(kernel, &self.device_specs, &device_state) {
                 tracing::warn!(%error, "could not sweep the connection table");

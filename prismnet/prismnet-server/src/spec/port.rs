@@ -52,6 +52,7 @@ pub(crate) fn new_port(network: Uuid, mac: Mac, is_guarded: bool) -> PortRecord 
         claim_macs: BTreeMap::new(),
         link_local: BTreeSet::new(),
         is_dhcp_server: false,
+        is_stopped: false,
         forwards: Vec::new(),
         bandwidth_mbps: None,
         hold: None,

@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use photon_runtime::advice::FixKind;
 use prismnet_fabric::{Explanation, REASONS, Reason, Verdict, reserved::NAT_NETWORK};
 use uuid::Uuid;
 
@@ -12,6 +11,7 @@ use super::{
     probe::{Probe, is_placeholder},
     view::TenantView,
 };
+use crate::refusals::allow_address;
 
 /// The outcome of a probe, with its explanation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -138,17 +138,8 @@ impl TenantView {
             Verdict::Dropped(Reason::SpoofedAddress) => {
                 let name = self.port_name(responder);
                 let cause = format!("port {name} may not send from {reply_source}");
-                // `--allow-address` replaces the whole list, so repeat the existing pairs.
-                let pairs = self.desired.port(responder).into_iter().flat_map(|port| &port.pairs);
-                let pairs = pairs.map(|pair| match pair.mac {
-                    Some(mac) => format!("{}={mac}", pair.prefix),
-                    None => pair.prefix.to_string(),
-                });
-                let allowed = pairs.chain([reply_source.to_string()]).collect::<Vec<_>>().join(",");
-                Some(Blocker::new(
-                    cause,
-                    FixKind::AllowAddresses.fix().with("port", name).with("pairs", allowed),
-                ))
+                let fix = self.desired.port(responder).map(|port| allow_address(&name, port, reply_source));
+                Some(Blocker::new(cause, fix))
             }
             _ => {
                 let routing_blocker =

@@ -11,7 +11,7 @@ use crate::{
     metadata::{
         keys,
         records::{
-            ExternalGatewayRecord, FloatingIpRecord, GroupRecord, HostRecord, NetworkRecord,
+            ExternalGatewayRecord, FloatingIpRecord, ForwardRecord, GroupRecord, HostRecord, NetworkRecord,
             NodeStatusRecord, PhysicalRecord, PortRecord, RemoteRecord, RouteRecord, RouterRecord,
             RuleRecord, SubnetRecord, TargetRecord,
         },
@@ -369,4 +369,26 @@ fn blocked_reply_is_reported_as_one_way() {
     assert_eq!(diagnosis.outcome, Outcome::OneWay, "{diagnosis:?}");
     assert!(diagnosis.message.ends_with("replies do not return: port db-1 may not send from 172.16.0.9"));
     assert_eq!(diagnosis.remedy().join(" "), "port update db-1 --allow-address 172.16.0.9");
+}
+
+#[test]
+fn forwarded_port_is_found_by_either_number_and_by_the_node_address() {
+    let mut fixture = fixture();
+    let public = NetworkRecord { has_nat: true, ..fixtures::network(4) };
+    let public = fixture.network(PROJECT, "10.9.0.0/24", public);
+    let forward =
+        |port, guest_port| ForwardRecord { protocol: 6, first_port: port, last_port: port, guest_port };
+    let forwards = vec![forward(8_080, 80), forward(2_222, 22)];
+    let port = fixtures::port(public, ip("10.9.0.5"), "host-1");
+    let groups = [fixture.group].into();
+    let mail = fixture.put_port(PROJECT, PortRecord { name: owned("mail"), groups, forwards, ..port });
+    let mail = QueryEndpoint::Port(mail);
+    let client = QueryEndpoint::Address(ip("198.51.100.7"));
+    for (to, number) in [(mail, 8_080), (mail, 80), (QueryEndpoint::Address(ip("192.0.2.1")), 8_080)] {
+        let diagnosis = fixture.diagnose(client, to, number);
+        assert_eq!(diagnosis.outcome, Outcome::Reached, "{diagnosis:?}");
+        assert_eq!(diagnosis.steps[0].message, "node host-1 forwards tcp:8080 to tcp:80 of port mail");
+    }
+    let remedy = fixture.diagnose(client, mail, 2_222).remedy();
+    assert_eq!(remedy.join(" "), "group allow web tcp:22 --from 198.51.100.7");
 }

@@ -42,7 +42,7 @@ pub(crate) struct TenantView {
     /// Security group names by ID.
     pub(super) groups: BTreeMap<Uuid, String>,
     /// The ports of the project.
-    project_ports: BTreeSet<Uuid>,
+    pub(super) project_ports: BTreeSet<Uuid>,
     /// Networks and routers of projects that are hidden from the caller.
     foreign: BTreeSet<Uuid>,
 }

@@ -115,6 +115,7 @@ fn port_encoding_is_stable() {
         claim_macs: BTreeMap::new(),
         link_local: BTreeSet::new(),
         is_dhcp_server: false,
+        is_stopped: false,
         forwards: Vec::new(),
         claims: [].into(),
         network: Uuid::nil(),

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The mock LAN with cards that filter multicast, and dnsmasq as its DHCP server and IPv6 router.
-export CARDS=filtering
+# The mock LAN with cards that filter multicast unless CARDS=plain, and dnsmasq as its DHCP server and IPv6 router.
+export CARDS=${CARDS:-filtering}
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/lan.sh"
 
