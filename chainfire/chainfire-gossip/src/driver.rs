@@ -243,6 +243,10 @@ impl Node {
                 self.core.set_metadata(metadata);
                 reply(reply_tx, ());
             }
+            Command::SetSeeds(seeds, reply_tx) => {
+                self.core.set_seeds(self.now(), seeds, &mut self.out);
+                reply(reply_tx, ());
+            }
             Command::ChangeKeys(change, reply_tx) => {
                 let result = self.change_keys(change);
                 reply(reply_tx, result);

@@ -184,6 +184,18 @@ impl Gossip {
         }
     }
 
+    /// Replaces the seeds, and announces this node to the new ones.
+    pub fn set_seeds(&mut self, now: Duration, mut seeds: Vec<SocketAddr>, out: &mut Outbox) {
+        seeds.retain(|seed| *seed != self.identity().addr);
+        seeds.truncate(SEEDS_MAX);
+        let previous = std::mem::replace(&mut self.seeds, seeds.clone());
+        for seed in seeds {
+            if !self.leaving && !previous.contains(&seed) {
+                self.announce(now, seed, out);
+            }
+        }
+    }
+
     /// Leaves the cluster gracefully. Keep running the core for a few gossip periods afterwards, so that the
     /// announcement spreads.
     pub fn leave(&mut self, now: Duration, out: &mut Outbox) {

@@ -18,9 +18,9 @@ use chainfire_gossip::{
     NodeId, Sockets, Start,
 };
 use parking_lot::{RwLock, RwLockReadGuard};
-use photon_runtime::{Condition, ConfigError, Context, config::check_address};
+use photon_runtime::{Condition, ConfigError, Context, config::check_address, moves::Voters};
 use sha2::{Digest as _, Sha256};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 pub use self::config::GossipConfig;
 pub(crate) use self::{
@@ -104,6 +104,10 @@ impl Gossip {
         context.metrics.register(|registry| metrics.register(registry));
         context.tasks.spawn_critical("gossip", node.run(context.tasks.shutdown()));
         tracing::info!(name, %address, id = %node_id_for_name(&name), "gossip started");
+        context.spawn_watcher(
+            "gossip seeds",
+            follow_seeds(handle.clone(), config.join.clone(), context.moves()),
+        );
         let keys = Keys::new(file, handle.clone());
         let gossip =
             Arc::new(Self { name, metadata, handle, keys, transitions: RwLock::default(), started_ms });
@@ -157,6 +161,20 @@ impl Gossip {
 
     fn transitions(&self) -> RwLockReadGuard<'_, Transitions> {
         self.transitions.read()
+    }
+}
+
+/// Adds the new addresses of the configured seeds whenever voters have moved.
+async fn follow_seeds(handle: Handle, configured: Vec<SocketAddr>, mut moves: watch::Receiver<Voters>) {
+    loop {
+        let mut seeds = configured.clone();
+        for voter in &moves.borrow_and_update().voters {
+            let moved = configured.iter().filter(|seed| voter.former_addresses.contains(&seed.ip()));
+            seeds.extend(moved.map(|seed| SocketAddr::new(voter.address, seed.port())));
+        }
+        if handle.set_seeds(seeds).await.is_err() || moves.changed().await.is_err() {
+            return;
+        }
     }
 }
 

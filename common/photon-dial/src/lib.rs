@@ -9,6 +9,7 @@
 //! - **A new connection presents the process's newest certificate** ([`Certificate`]).
 //! - **Clients follow replaced credential files** ([`follow_ca_file`], [`follow_certificate_file`],
 //!   [`follow_token_file`]).
+//! - **Clients follow hosts that have a new address** ([`set_moves`]).
 //! - **Every call has a deadline**, each node gets a share of it ([`Retries`]), and backoff is bounded and
 //!   jittered.
 //!
@@ -26,6 +27,7 @@ mod diagnosis;
 mod dialer;
 mod endpoint;
 mod followed;
+mod moves;
 mod pool;
 mod retries;
 mod status;
@@ -40,6 +42,7 @@ pub use diagnosis::CLOSED;
 pub use dialer::{BadSetting, Dialer, Tls};
 pub use endpoint::{Endpoint, Handshake};
 pub use followed::{FollowedFile, unloadable_files};
+pub use moves::{Moves, at_host, set_moves};
 pub use pool::{Node, Pool, Route};
 pub use retries::{Attempt, Retries, until_answered};
 pub use status::{describe_error, describe_status, is_local, message_of, was_not_sent};

@@ -1,7 +1,7 @@
 //! The client's known nodes, with one connection each, and the choice of which to try first.
 //!
-//! Connections are opened on first use and reconnect automatically. Nodes are added by redirects and
-//! [`Pool::learn`], up to a limit. They are never removed, so indexes stay valid.
+//! Connections are opened on first use and reconnect automatically. Nodes are added by redirects,
+//! [`Pool::learn`] and [`Moves`], up to a limit. They are never removed, so indexes stay valid.
 
 use std::{
     sync::{
@@ -14,7 +14,7 @@ use std::{
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
-use crate::{BadSetting, Dialer, Endpoint, NodeError, describe_error};
+use crate::{BadSetting, Dialer, Endpoint, Moves, NodeError, describe_error, moves};
 
 /// Larger than any cluster. At this size, redirects to new nodes are ignored.
 const NODES_MAX: usize = 64;
@@ -85,7 +85,10 @@ impl<S: Default> Pool<S> {
         if node_count == 0 {
             return Err(BadSetting::new("endpoints", "none", "at least one http(s)://host:port"));
         }
-        pool.replica.store(replica_seed % node_count, Ordering::Relaxed);
+        let moves = moves::current();
+        pool.learn_successors(&moves);
+        pool.leader.store(pool.first_occupied(0, &moves), Ordering::Relaxed);
+        pool.replica.store(pool.first_occupied(replica_seed % node_count, &moves), Ordering::Relaxed);
         Ok(pool)
     }
 
@@ -105,7 +108,9 @@ impl<S: Default> Pool<S> {
 
     /// Advances the route to the next node, unless another call has done so since `from` was picked.
     pub fn leave(&self, route: Route, from: &Node<S>) {
-        let next = (from.index + 1) % self.len();
+        let moves = moves::current();
+        self.learn_successors(&moves);
+        let next = self.first_occupied(from.index + 1, &moves);
         // If another call won the race, keep its choice.
         let _moved =
             self.cursor(route).compare_exchange(from.index, next, Ordering::Relaxed, Ordering::Relaxed);
@@ -158,6 +163,23 @@ impl<S: Default> Pool<S> {
             }
         }
         last_error.map_or(Ok(()), Err)
+    }
+
+    /// Adds the new addresses of the nodes that have moved.
+    fn learn_successors(&self, moves: &Moves) {
+        let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
+        let successors: Vec<_> = nodes.iter().flat_map(|node| moves.successors(&node.address)).collect();
+        drop(nodes);
+        for address in successors {
+            self.learn(&address);
+        }
+    }
+
+    /// Returns the index of the first node from `start` on whose address has not been vacated.
+    fn first_occupied(&self, start: usize, moves: &Moves) -> usize {
+        let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
+        let mut indexes = (start..start + nodes.len()).map(|index| index % nodes.len());
+        indexes.find(|index| !moves.is_vacated(&nodes[*index].address)).unwrap_or(start % nodes.len())
     }
 
     fn cursor(&self, route: Route) -> &AtomicUsize {
@@ -247,6 +269,26 @@ mod tests {
         assert_eq!(current_address(&pool, Route::Replica), "http://a:1");
         pool.leave(Route::Replica, &pool.pick(Route::Replica));
         assert_eq!(current_address(&pool, Route::Replica), "http://b:1");
+    }
+
+    /// The only test that sets the process's moves.
+    #[test]
+    fn pools_follow_moved_hosts_and_skip_their_old_addresses() {
+        let configured = ["http://192.0.2.1:7", "http://192.0.2.2:7"];
+        let running = pool(&configured);
+        let mut moves = Moves::default();
+        moves.add([198, 51, 100, 1].into(), &[[192, 0, 2, 1].into()]);
+        moves.add([198, 51, 100, 2].into(), &[[192, 0, 2, 2].into()]);
+
+        crate::set_moves(moves);
+
+        for expected in ["http://198.51.100.1:7", "http://198.51.100.2:7", "http://198.51.100.1:7"] {
+            running.leave(Route::Leader, &running.pick(Route::Leader));
+            assert_eq!(current_address(&running, Route::Leader), expected);
+        }
+        let restarted = pool(&configured);
+        assert_eq!(current_address(&restarted, Route::Leader), "http://198.51.100.1:7");
+        assert_eq!(current_address(&restarted, Route::Replica), "http://198.51.100.1:7");
     }
 
     #[test]

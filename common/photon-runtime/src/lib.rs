@@ -41,6 +41,7 @@ pub mod identity;
 mod levels;
 pub mod machine;
 pub mod metrics;
+pub mod moves;
 pub mod open_files;
 mod open_port;
 pub mod operator;

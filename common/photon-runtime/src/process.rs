@@ -28,6 +28,7 @@ use crate::{
     },
     health::{self, Condition, Health, ProcessInfo},
     metrics::Metrics,
+    moves::MovesFollower,
     open_files,
     reload::LoadedCredentials,
     roster::{TrustedKeys, fail_on_removal},
@@ -246,9 +247,15 @@ impl Prepared {
             common.auth.tokens_file.clone().map(|file| authenticator.clone().watch_tokens_file(file));
         let certificate = context.tls.clone().map(|tls| tls.reload_on_change(common.tls.clone()));
         let trusted_keys = keys.clone().map(TrustedKeys::reload_on_change);
+        let moves = common.auth.machines_file.as_deref().map(|roster| context.moves.clone().follow(roster));
         // One task does all of this, because several would wake several threads at each check.
         let reloads = async move {
-            tokio::join!(run_if_some(tokens), run_if_some(certificate), run_if_some(trusted_keys));
+            tokio::join!(
+                run_if_some(tokens),
+                run_if_some(certificate),
+                run_if_some(trusted_keys),
+                run_if_some(moves)
+            );
             std::future::pending::<()>().await;
         };
         match common.auth.machines_file.clone() {
@@ -382,6 +389,7 @@ impl Context {
             takeover,
             ca_file: None,
             first_gate: Arc::default(),
+            moves: MovesFollower::default(),
         }
     }
 

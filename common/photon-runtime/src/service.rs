@@ -19,6 +19,7 @@ use crate::{
     grpc::GrpcServer,
     health::Health,
     metrics::Metrics,
+    moves::MovesFollower,
     open_port::OpenPort,
     shutdown::Shutdown,
     start_error::StartError,
@@ -105,6 +106,7 @@ pub struct Context {
     pub(crate) ca_file: Option<PathBuf>,
     /// Later gates share the probes of this one.
     pub(crate) first_gate: Arc<OnceLock<FeatureGate>>,
+    pub(crate) moves: MovesFollower,
 }
 
 /// The servers that [`Service::start`] returns for the runtime to run.

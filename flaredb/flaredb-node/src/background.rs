@@ -13,7 +13,7 @@ use crate::{
     damage_notice::DamageNotice,
     formats, freshness,
     host::{Host, Hosted},
-    membership,
+    membership, moved_members,
     peers::dial,
     quarantine::Enforcer,
     repair::{peers::Peers, rebuild::Rebuilder},
@@ -40,7 +40,7 @@ pub struct BackgroundTasks<'a> {
 
 impl BackgroundTasks<'_> {
     /// Starts the tasks that every region needs: disk space and leader contact monitoring, cluster bootstrap,
-    /// promotions, format upgrades, quarantine enforcement, repair and graceful shutdown.
+    /// promotions, new addresses, format upgrades, quarantine enforcement, repair and graceful shutdown.
     pub fn start(&self, cluster: &ClusterConfig) {
         let host = self.host;
         let hosted = self.hosted;
@@ -65,6 +65,8 @@ impl BackgroundTasks<'_> {
         context.tasks.spawn("forming", until(stop.clone(), bootstrap_task));
         let promotions = membership::finish_promotions(group.clone());
         context.tasks.spawn_critical("promotions", until(stop.clone(), promotions));
+        let moves = moved_members::follow(group.clone(), host.identity.service, context.moves());
+        context.tasks.spawn("moves", until(stop.clone(), moves));
         let formats = formats::upgrade_when_supported(Arc::clone(hosted), dial(context.tls.as_ref()));
         context.tasks.spawn("formats", until(stop.clone(), formats));
         let peers = Peers::new(&host.identity, hosted.id, context.tls.clone());

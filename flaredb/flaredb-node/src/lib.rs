@@ -30,6 +30,7 @@ mod hub;
 mod identity;
 mod membership;
 mod metrics;
+mod moved_members;
 mod peers;
 mod prefetch;
 mod preflight;

@@ -114,6 +114,9 @@ pub struct Recover {
     /// Data directory, as passed to `photon up --data`.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
+    /// This node's new address, if it has changed.
+    #[arg(long, value_name = "IP")]
+    address: Option<IpAddr>,
     /// Skip confirmation.
     #[arg(long)]
     yes: bool,
@@ -136,11 +139,11 @@ pub async fn run(restore: Restore, servers: Servers) -> Result<()> {
 }
 
 /// Runs `photon node recover`.
-pub async fn recover(Recover { data, yes }: Recover, servers: Servers) -> Result<()> {
+pub async fn recover(Recover { data, address, yes }: Recover, servers: Servers) -> Result<()> {
     let workspace = Workspace::open(data.as_deref(), servers)?;
     let warning = "This removes all other voters for good. Changes that only they have stored are lost.";
     confirm(warning, yes, NonInteractive::Refused)?;
-    let recovery = Recovery::force_quorum(&workspace)?;
+    let recovery = Recovery::force_quorum_at(&workspace, address)?;
     let stores = Stores::locate(&recovery.admin).await?;
     records::forget_pending_uploads(&stores).await?;
     nodes::replace_voters(&stores, None, &[]).await?;

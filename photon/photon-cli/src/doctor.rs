@@ -4,6 +4,7 @@
 //! If no voter's control component answers, the same probes and rules run in this process.
 
 mod overlay;
+mod own_address;
 
 use std::time::Duration;
 
@@ -113,6 +114,9 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -
             !hidden_ids.contains(&format!("{}/prismnet/{}", problem.kind, problem.subject))
         };
         problems.extend(overlay::probe(&credentials, &processes, timeout).await.into_iter().filter(is_shown));
+    }
+    if !processes.iter().all(|row| row.is_ready()) {
+        own_address::explain(&context, &mut problems);
     }
     problems.sort_by_key(|problem| !is_error(problem));
 

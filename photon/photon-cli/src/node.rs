@@ -2,10 +2,14 @@
 
 mod check;
 mod list;
+mod old_addresses;
 mod operation;
 mod service;
 
-use std::io::{IsTerminal as _, stdin};
+use std::{
+    io::{IsTerminal as _, stdin},
+    net::IpAddr,
+};
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -43,6 +47,12 @@ pub(crate) enum OnlineCommand {
         /// Names or numbers of nodes that fail together.
         #[arg(required = true, value_name = "NODE", value_delimiter = ',')]
         nodes: Vec<String>,
+    },
+    /// List the records that still name addresses which the nodes have left, with their fixes.
+    OldAddresses {
+        /// A node's old and new address, e.g. after a restore. Default: all changes by `photon up --address`.
+        #[arg(value_name = "OLD=NEW", value_parser = old_addresses::parse_move)]
+        moves: Vec<(IpAddr, IpAddr)>,
     },
     #[command(flatten)]
     Compute(ComputeCommand),
@@ -104,6 +114,9 @@ pub(crate) async fn run(
         }
         OnlineCommand::List { service: None } => return list::run(&context, output, timeout_s).await,
         OnlineCommand::Check { nodes } => return check::run(context, &nodes, output, timeout_s).await,
+        OnlineCommand::OldAddresses { moves } => {
+            return Box::pin(old_addresses::run(&context, moves, output, timeout_s)).await;
+        }
         OnlineCommand::Maintenance { node, cancel } => (node, Operation::Maintenance { cancel }),
         OnlineCommand::Drain { node, cancel, .. } => (node, Operation::Drain { cancel }),
         OnlineCommand::Promote { node } => (node, Operation::Promote),

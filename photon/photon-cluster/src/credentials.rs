@@ -20,6 +20,7 @@ use photon_projects::MachineKeys;
 use photon_runtime::{
     WholeFile,
     identity::IdentityError,
+    moves::MOVES_FILE,
     pki::{Certified, PkiError},
     roster::{REMOVED_FILE, Roster, RosterNode},
 };
@@ -33,7 +34,7 @@ pub use self::{
     authority::CA_RENEWED_FILE,
     issue::{is_host_name, is_renewal_due},
 };
-use crate::secrets::PEERS_FILE;
+use crate::{addresses::CLAIMS_FILE, secrets::PEERS_FILE};
 
 /// Maximum size of a join or refresh response.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 4 << 20;
@@ -240,7 +241,8 @@ impl CredentialStore {
             let mut handle = atomic_file.file()?;
             handle.write_all(contents)?;
             // These files are not secret, and processes running as another user read them.
-            if [ROSTER, REMOVED_FILE, PEERS_FILE, authority::CLOUD_ID_FILE].contains(&name)
+            if [ROSTER, REMOVED_FILE, PEERS_FILE, CLAIMS_FILE, MOVES_FILE, authority::CLOUD_ID_FILE]
+                .contains(&name)
                 || name.strip_suffix(".crt").is_some()
             {
                 handle.set_permissions(Permissions::from_mode(0o644))?;

@@ -1,4 +1,4 @@
-//! What a cloud's nodes and its command line share: credentials, joining, and the checks of the cloud's health.
+//! What a cloud's nodes and its command line share: credentials, joining, addresses and the checks of the cloud's health.
 //!
 //! An operator creates a [`JoinToken`] and enters it on the new node. The node uses it to locate and
 //! authenticate the cloud, then presents its secret to a node that holds the CA key. The response contains
@@ -12,8 +12,9 @@
 //! - Private keys of services never leave their node.
 //!
 //! # Non-goals
-//! This crate runs no server, which is the job of `photon-control`.
+//! This crate runs no lasting server, which is the job of `photon-control`.
 
+pub mod addresses;
 pub mod backends;
 pub mod backups;
 mod client;
@@ -21,6 +22,7 @@ pub mod credentials;
 mod deprecated;
 pub mod loaded;
 pub mod maintenance;
+pub mod node_keys;
 pub mod node_loss;
 pub mod problems;
 pub mod removals;

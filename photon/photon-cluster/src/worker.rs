@@ -79,7 +79,7 @@ impl Worker {
             if let Some(reason) = reason.filter(|reason| *reason != last_logged) {
                 tracing::warn!(
                     error = reason,
-                    "the certificates have expired or are not valid yet, and no voter has renewed them yet"
+                    "the certificates are not valid at this time or address, and no voter has renewed them yet"
                 );
                 last_logged = reason;
             }
@@ -176,7 +176,7 @@ impl Worker {
     }
 
     /// Returns the public keys that this node joined with, and when their certificates expire. One that is
-    /// not valid yet, or is from a CA that is being replaced, counts as missing.
+    /// not valid yet, lacks the node's new address, or is from a CA that is being replaced, counts as missing.
     fn keys(&self) -> Result<Vec<Key>, CredentialError> {
         let new_authority = self.credential_store.ledger().unwrap_or_default().pending_authority();
         let is_current = |name: &str| {
@@ -185,9 +185,11 @@ impl Worker {
                 text.is_ok_and(|text| is_signed_by(&text, authority))
             })
         };
+        let claimed_address = self.credential_store.claimed_address();
         let keys = self.credential_store.certificates()?.into_iter().filter_map(|(name, certificate)| {
             let service = name.strip_suffix("-1").filter(|service| SERVICES.contains(service))?.to_owned();
-            let is_valid = certificate.is_valid_at(unix_ms() / 1_000) && is_current(&name);
+            let has_address = claimed_address.is_none_or(|address| certificate.has_address(address));
+            let is_valid = certificate.is_valid_at(unix_ms() / 1_000) && is_current(&name) && has_address;
             Some(Key {
                 service,
                 public_key: certificate.public_key.into(),

@@ -3,6 +3,7 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use metadata_store::{LazyStore, StoreGuard};
+use photon_cluster::addresses::{self, ClaimService};
 use photon_console::Console;
 use photon_join_proto::{FILE_DESCRIPTOR_SET, v1::joining_server::JoiningServer};
 use photon_projects::{Editor, NAMESPACE, Projects, credentials, supervise_guard};
@@ -62,6 +63,8 @@ impl Service for PhotonJoin {
     /// process needs one too.
     async fn prepare(Config { join, .. }: &Config) -> Result<(), StartError> {
         let credential_store = CredentialStore::new(&join.credentials);
+        // A worker would otherwise wait for certificates with the address of a cancelled move.
+        credential_store.confirm_address(join.listen.ip())?;
         // The secrets may have been replaced while this node was off. A failure is reported after the start.
         let mut exchange = Exchange::new(join)?;
         exchange.catch_up().await.ok();
@@ -105,7 +108,13 @@ impl Service for PhotonJoin {
         let join_server = GrpcServer::new()
             .descriptors(FILE_DESCRIPTOR_SET)
             .internal(removals)
+            .internal(ClaimService::new(credential_store.clone()).server())
             .internal(exchange.local.service());
+        if !config.join.name.is_empty() {
+            let notice = context.health.condition("addresses");
+            let claims = addresses::follow(credential_store.clone(), config.join.listen.ip(), notice);
+            spawn_until_shutdown(&context, "addresses", Box::pin(claims));
+        }
         if !credential_store.authority_key().exists() {
             let refresh_loop =
                 Worker::new(credential_store)?.refresh_periodically(context.health.condition("roster"));

@@ -176,7 +176,7 @@ async fn sync_periodically(
     }
 }
 
-/// Updates this node's record with its local keys, then rewrites the roster from all node records, which it
+/// Updates this node's record with its local keys and all records with new addresses, then rewrites the roster from all node records, which it
 /// returns.
 async fn sync_roster(
     join: &JoinConfig,
@@ -200,6 +200,11 @@ async fn sync_roster(
     let own_record = find_own_record(&nodes).ok_or(SyncError::Removed)?;
     if nodes.len() == 1 && own_record.address != join.listen.ip() {
         records.editor.set_machine_address(own_record.number, join.listen.ip()).await?;
+        nodes = records.nodes().await?;
+    }
+    for (number, address) in credential_store.outdated_addresses(&nodes) {
+        records.editor.set_machine_address(number, address).await?;
+        tracing::info!(number, %address, "recorded a node's new address");
         nodes = records.nodes().await?;
     }
     if own_record.keys != keys {

@@ -1,8 +1,8 @@
-//! Configures a node's address and names. A single-node cloud can add or change its address later.
+//! Configures a node's address and names. A later start can add or change the address.
 
 use std::{
     fs,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
 };
 
 use anyhow::{Result, ensure};
@@ -13,13 +13,13 @@ use crate::{
     files::{PUBLIC_MODE, read, write},
     node::{LocalNode, NodeRole, is_initialized, resolve_node_name, validate_address},
     paths::Paths,
-    plan::{self, plan},
-    preflight, readiness, recovery,
+    plan, preflight, recovery,
+    renumbering::{self, Renumbered},
 };
 
 /// Node name in a cloud without an address. Its instance and port records refer to this name.
 const SOLE_NODE: &str = "node-1";
-/// File that holds the new address until an address change is complete.
+/// File that holds the new address of a standalone cloud until the change is complete.
 const PENDING_ADDRESS_FILE: &str = "new-address";
 
 pub(crate) fn parse_tls_san(text: &str) -> Result<String, &'static str> {
@@ -33,8 +33,9 @@ pub(crate) fn parse_tls_san(text: &str) -> Result<String, &'static str> {
         .ok_or("expected an IP address, or a host name in ASCII without a port, such as cloud.example.org")
 }
 
-/// Validates the `--address`, `--name` and `--tls-san` options, then persists them.
-pub(crate) fn configure(paths: &Paths, options: &Options) -> Result<()> {
+/// Validates the `--address`, `--name` and `--tls-san` options, then persists them. Returns what remains to do if
+/// a member has a new address.
+pub(crate) fn configure(paths: &Paths, options: &Options) -> Result<Option<Renumbered>> {
     let stored = LocalNode::read(paths)?;
     let name = options.name.as_deref();
     let pending = read(&paths.data.join(PENDING_ADDRESS_FILE))?.and_then(|address| address.parse().ok());
@@ -44,11 +45,16 @@ pub(crate) fn configure(paths: &Paths, options: &Options) -> Result<()> {
         name.is_none() || address.is_some(),
         "--name applies only to a node with an address; add --address"
     );
+    ensure!(
+        options.peers.is_empty() || stored.is_some(),
+        "--peer applies only to a node that has joined a cloud; check --data, or use --join"
+    );
     let is_worker = stored.as_ref().is_some_and(|stored| stored.part == NodeRole::Worker);
     ensure!(
         options.tls_san.is_empty() || !is_worker,
         "this node gets its certificates from the voters; give --tls-san there"
     );
+    let mut renumbered = None;
     if stored.is_none() && !is_initialized(paths) {
         let node = address
             .map(|address| resolve_node_name(name).map(|name| LocalNode::first(name, address)))
@@ -56,50 +62,38 @@ pub(crate) fn configure(paths: &Paths, options: &Options) -> Result<()> {
         preflight::check(paths, node.as_ref(), options)?;
         node.iter().try_for_each(|node| node.write(paths))?;
     } else if let Some(address) = address {
-        let old =
-            stored.unwrap_or_else(|| LocalNode::first(SOLE_NODE.to_owned(), Ipv4Addr::LOCALHOST.into()));
+        let old_name = stored.as_ref().map_or(SOLE_NODE, |stored| &stored.name);
         ensure!(
-            name.is_none_or(|name| name == old.name),
-            "this node is already named {} and cannot be renamed; leave out --name",
-            old.name
+            name.is_none_or(|name| name == old_name),
+            "this node is already named {old_name} and cannot be renamed; leave out --name"
         );
-        preflight::bind(&[SocketAddr::new(address, 0)])?;
-        if address != old.address || pending.is_some() {
-            change_address(paths, &LocalNode { address, ..old })?;
+        match stored.as_ref().filter(|_| pending.is_none()) {
+            Some(member) => renumbered = renumbering::run(paths, member, address, &options.peers)?,
+            None => add_address(paths, &LocalNode::first(old_name.to_owned(), address))?,
         }
     }
     if !options.tls_san.is_empty() {
         fs::create_dir_all(paths.pki())?;
         paths.credential_store().add_tls_sans(&options.tls_san)?;
     }
-    Ok(())
+    Ok(renumbered)
 }
 
-/// Changes the address of a single-node cloud. The rest of startup updates the certificates, roster and
-/// configuration, and each service updates its own records.
-fn change_address(paths: &Paths, node: &LocalNode) -> Result<()> {
-    ensure!(
-        paths.credential_store().roster()?.machines.len() <= 1,
-        "other nodes know {0} at its old address; type `photon node remove {0}` at a voter, and join it again with the new one",
-        node.name
-    );
+/// Gives a standalone cloud an address. The rest of startup updates the certificates, roster and configuration,
+/// and each service updates its own records.
+fn add_address(paths: &Paths, node: &LocalNode) -> Result<()> {
+    preflight::bind(&[SocketAddr::new(node.address, 0)])?;
     ensure!(
         plan::read_node_count(&paths.data.join("nodes"))?.is_none_or(|nodes| nodes == 1),
         "a cloud created with --nodes cannot get an address; back it up, then run: photon restore BACKUP --rebuild --address {}",
         node.address
     );
     let _lock = deployment::lock(&paths.data)?;
-    let old_layout = plan(paths, None)?;
-    ensure!(
-        !old_layout.databases.iter().any(|store| readiness::is_listening(store.admin_port)),
-        "stop the cloud before you change its address: photon down"
-    );
-    let new_layout = node.layout(old_layout);
-    let sockets: Vec<_> =
-        new_layout.listen_addresses().into_iter().filter(|socket| socket.ip() == node.address).collect();
-    preflight::bind(&sockets)?;
+    let new_layout = node.layout(renumbering::stop_services(paths)?);
+    renumbering::check_ports(&new_layout)?;
     let pending = paths.data.join(PENDING_ADDRESS_FILE);
     write(&pending, &node.address.to_string(), PUBLIC_MODE)?;
+    // A standalone cloud may have no node key yet with which to claim an address.
     recovery::force_new_clusters(&new_layout)?;
     backends::accept_new_address(&new_layout)?;
     node.write(paths)?;

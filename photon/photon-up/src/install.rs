@@ -47,14 +47,14 @@ const ROOT_ONLY_FILES: [&str; 6] =
     ["admin.token", "ca.key", "images-key.json", "secrets.json", "photon-admin.key", "photon-join-1.key"];
 
 /// Installs and starts the units, waits until the processes are ready, and prints the endpoints. Requires
-/// root and systemd.
+/// root and systemd. Returns false if interrupted by a signal.
 pub(crate) fn run(
     paths: &Paths,
     options: &Options,
     photon: &Path,
     servers: Servers,
     signals: &Receiver<Signal>,
-) -> Result<()> {
+) -> Result<bool> {
     let started = Instant::now();
     check(paths, servers)?;
     let deployment = Deployment::prepare(paths, options.nodes, &install_executable(photon)?, servers)?;
@@ -100,11 +100,11 @@ pub(crate) fn run(
         needs_chainfire: databases::needs_chainfire(&deployment.layout),
     };
     if !start(initial, wait, || deployment.add_database(), signals)? {
-        return Ok(());
+        return Ok(false);
     }
     deployment.prepare_plasmavmc()?;
     if !start(deferred, wait, || Ok(()), signals)? {
-        return Ok(());
+        return Ok(false);
     }
     run_command(
         "systemctl",
@@ -113,11 +113,9 @@ pub(crate) fn run(
     if is_worker {
         run_command("systemctl", &["enable", "--quiet", "--now", PROMOTION_UNIT])?;
     }
-    Ok(summary::show(
-        &deployment,
-        started.elapsed(),
-        "`photon down` stops everything, and `photon logs` shows the logs.",
-    )?)
+    let stop_hint = "`photon down` stops everything, and `photon logs` shows the logs.";
+    summary::show(&deployment, started.elapsed(), stop_hint)?;
+    Ok(true)
 }
 
 /// Fails if systemd already manages the cloud in this data directory.

@@ -25,11 +25,12 @@ use crate::{
     node::{LocalNode, NodeRole, is_initialized, resolve_node_name, validate_address},
     paths::Paths,
     preflight, recovery,
+    renumbering::{self, Renumbered},
 };
 
-/// Joins the cloud, unless this node is already a member. A removed node first moves its old keys and
-/// databases aside.
-pub(crate) fn join(paths: &Paths, token: &JoinToken, options: &Options) -> Result<()> {
+/// Joins the cloud. A removed node first moves its old keys and databases aside, and a member only takes the
+/// address in `options`.
+pub(crate) fn join(paths: &Paths, token: &JoinToken, options: &Options) -> Result<Option<Renumbered>> {
     let stored = LocalNode::read(paths)?;
     let is_same_cloud = paths.credential_store().has_had_authority(token.authority().0);
     let is_compatible = if stored.is_some() { is_same_cloud } else { !is_initialized(paths) };
@@ -40,7 +41,8 @@ pub(crate) fn join(paths: &Paths, token: &JoinToken, options: &Options) -> Resul
     );
     if let Some(stored) = stored.as_ref().filter(|_| !is_removed(token, paths.credential_store())) {
         remark(&format!("this node has joined already, as {}", stored.name));
-        return Ok(());
+        let address = validate_address(options.address.unwrap_or(stored.address))?;
+        return renumbering::run(paths, stored, address, &options.peers);
     }
     let address = options.address.map_or_else(|| detect_local_address(token), Ok)?;
     let address = validate_address(address)?;
@@ -63,7 +65,7 @@ pub(crate) fn join(paths: &Paths, token: &JoinToken, options: &Options) -> Resul
     let _lock = lock(&paths.data)?;
     let join_request = build_request(&dir, &candidate)?;
     match request_admission(token, join_request) {
-        Ok(response) => store_response(paths, candidate, &response),
+        Ok(response) => store_response(paths, candidate, &response).map(|()| None),
         Err(error) => {
             // Keep the keys if the node may have been admitted, because a retry must use the same ones.
             if is_new && error.has_changed_nothing() {

@@ -34,6 +34,7 @@ pub mod process;
 mod promotion;
 mod readiness;
 pub mod recovery;
+mod renumbering;
 pub mod schedule;
 mod signals;
 mod startup_wait;
@@ -82,10 +83,13 @@ pub struct Options {
     /// ~/.local/share/photon.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Address advertised to joining nodes and clients. While the cloud has one node, a later start may add
-    /// or change it.
+    /// Address advertised to other nodes and clients. A later start may add or change it, and the node keeps its
+    /// identity and data.
     #[arg(long, value_name = "IP", conflicts_with = "nodes")]
     address: Option<IpAddr>,
+    /// The new address of another node, if none answers at its old one. That node need not run yet.
+    #[arg(long = "peer", value_name = "IP", value_delimiter = ',', conflicts_with = "nodes")]
+    peers: Vec<IpAddr>,
     /// Join a cloud with the value printed by `photon token create --join`.
     #[arg(
         long,
@@ -132,7 +136,10 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
     let paths = Paths::find(options.data.as_deref())?;
     recovery::ensure_finished(&paths)?;
     let photon = env::current_exe().context("cannot determine the path of this program")?;
-    if options.install {
+    // The units' files name the address, so a change of it installs them again.
+    let names_addresses = options.address.is_some() || !options.peers.is_empty();
+    let installs = options.install || (names_addresses && install::is_installed(&paths));
+    if installs {
         // Check before this node joins a cloud.
         install::check(&paths, servers)?;
         // The services run as another user. Secrets get their modes explicitly.
@@ -144,10 +151,10 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
     if let Some(cluster) = options.metadata {
         backends.check(cluster)?;
     }
-    match &options.join {
+    let renumbered = match &options.join {
         Some(token) => joining::join(&paths, token, options)?,
         None => address::configure(&paths, options)?,
-    }
+    };
     node::ensure_not_removed(&paths)?;
     ports::save(&paths, &options.ports)?;
     if let Some(cluster) = options.metadata {
@@ -155,8 +162,11 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
     }
     // The records may have been copied elsewhere while the node was stopped.
     backends.take_request()?;
-    if options.install {
-        return install::run(&paths, options, &photon, servers, &signals);
+    if installs {
+        let is_ready = install::run(&paths, options, &photon, servers, &signals)?;
+        return renumbered
+            .filter(|_| is_ready)
+            .map_or(Ok(()), |renumbered| renumbered.report(&paths, &photon));
     }
     let mut deployment = Deployment::prepare(&paths, options.nodes, &photon, servers)?;
     if options.no_object_disks {
@@ -170,6 +180,7 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
             return Ok(());
         }
         summary::show(&deployment, started.elapsed(), "Ctrl-C stops everything.")?;
+        renumbered.iter().try_for_each(|renumbered| renumbered.report(&paths, &photon))?;
         schedule::start(&paths, &deployment)?;
         backends.follow_migrations()?;
         promotion::watch(&mut deployment, &mut supervisor, &signals)

@@ -27,7 +27,7 @@ use crate::{
     node::{self, LocalNode},
     paths::Paths,
     plan::layout,
-    preflight,
+    preflight, renumbering,
 };
 
 /// Marks a recovery in progress. Contains the command that resumes it.
@@ -113,11 +113,27 @@ impl Recovery {
     /// # Errors
     /// If this node is running or is not a voter, or if another voter is reachable.
     pub fn force_quorum(workspace: &Workspace) -> Result<Self> {
+        Self::force_quorum_at(workspace, None)
+    }
+
+    /// Like [`Self::force_quorum`], and also gives the node a new address.
+    ///
+    /// # Errors
+    /// Those of [`Self::force_quorum`], or if the address does not belong to this host.
+    pub fn force_quorum_at(workspace: &Workspace, address: Option<IpAddr>) -> Result<Self> {
         let paths = &workspace.paths;
         node::ensure_not_removed(paths)?;
         let old_layout = workspace.admin()?.layout;
         let node =
             LocalNode::read(paths)?.context("this cloud has only one host, and so no quorum to lose")?;
+        let old_address = node.address;
+        let node = LocalNode { address: node::validate_address(address.unwrap_or(old_address))?, ..node };
+        ensure!(
+            preflight::bind(&[SocketAddr::new(node.address, 0)]).is_ok(),
+            "{} is not an address of this node; give the right one: photon node recover --address IP",
+            node.address
+        );
+        renumbering::ensure_stopped(&old_layout)?;
         for (voter, database) in node.voters.iter().zip(old_layout.databases.iter().cycle()) {
             let is_reachable =
                 TcpStream::connect_timeout(&SocketAddr::new(*voter, database.port), CONNECT_TIMEOUT).is_ok();
@@ -136,7 +152,14 @@ impl Recovery {
         let mut roster = paths.credential_store().roster()?;
         roster.machines.retain(|other| !other.voter || other.name == node.name);
         write(&old_layout.roster(), &roster.text(), PUBLIC_MODE)?;
-        force_new_clusters(&old_layout)?;
+        let layout = Layout { address: node.address, ..old_layout };
+        paths.credential_store().claim_address(
+            old_address,
+            node.address,
+            renumbering::member_ids(&layout),
+        )?;
+        node.write(paths)?;
+        force_new_clusters(&layout)?;
         let deployment = Deployment::prepare(paths, None, &env::current_exe()?, workspace.servers)?;
         let admin = workspace.admin()?.with_chainfire()?.with_database(&[])?;
         // Services on other nodes may have seen revisions that this replica lacks. Restoring a snapshot

@@ -55,6 +55,7 @@ mod redundancy;
 mod refusals;
 mod registry;
 mod released;
+mod renumbering;
 mod replaced_disks;
 mod replicas;
 mod restores;

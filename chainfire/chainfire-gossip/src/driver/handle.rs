@@ -1,6 +1,6 @@
 //! The handle to a running gossip node.
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -17,6 +17,7 @@ pub type Members = Arc<Vec<Member>>;
 #[derive(Debug)]
 pub(super) enum Command {
     SetMetadata(Metadata, oneshot::Sender<()>),
+    SetSeeds(Vec<SocketAddr>, oneshot::Sender<()>),
     ChangeKeys(KeyChange, oneshot::Sender<Result<Vec<KeyId>, KeyringError>>),
 }
 
@@ -78,6 +79,14 @@ impl Handle {
     /// If the node has stopped.
     pub async fn set_metadata(&self, metadata: Metadata) -> Result<(), Stopped> {
         self.command(|reply_tx| Command::SetMetadata(metadata, reply_tx)).await
+    }
+
+    /// Replaces the addresses through which the node joins.
+    ///
+    /// # Errors
+    /// If the node has stopped.
+    pub async fn set_seeds(&self, seeds: Vec<SocketAddr>) -> Result<(), Stopped> {
+        self.command(|reply_tx| Command::SetSeeds(seeds, reply_tx)).await
     }
 
     /// Returns the key IDs, starting with the primary (encrypting) key.

@@ -31,7 +31,7 @@ const DATA_SERVICES: [&str; 14] = [
 ];
 
 /// Other methods that change nothing, or that nodes call periodically, by service.
-const READS: [(&str, &[&str]); 14] = [
+const READS: [(&str, &[&str]); 15] = [
     ("chainfire.v1.Gossip", &["Identify", "Members"]),
     ("etcdserverpb.Auth", &["AuthStatus", "Authenticate", "RoleGet", "RoleList", "UserGet", "UserList"]),
     ("etcdserverpb.Cluster", &["MemberList"]),
@@ -40,6 +40,7 @@ const READS: [(&str, &[&str]); 14] = [
     ("photon.fiberlb.v1.Machines", &["AwaitVersion"]),
     ("photon.flaredb.v1.Cluster", &["Status"]),
     ("photon.flaredb.v1.Maintenance", &["Examine", "SaveSnapshot", "StateHash"]),
+    ("photon.join.v1.Addresses", &["ExchangeClaims"]),
     ("photon.join.v1.Joining", &["Refresh"]),
     ("photon.lightningstor.v1.Doctor", &["Examine"]),
     ("photon.plasmavmc.v1.Groups", &["ResolvePorts"]),

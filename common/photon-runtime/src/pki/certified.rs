@@ -36,6 +36,11 @@ impl Certified {
         Self::from_der(&der)
     }
 
+    /// Whether the certificate is valid for this address.
+    pub fn has_address(&self, address: IpAddr) -> bool {
+        self.addresses.contains(&address)
+    }
+
     pub(crate) fn from_der(der: &[u8]) -> Result<Self, PkiError> {
         let (_, certificate) = parse_x509_certificate(der).map_err(|_detail| PkiError::Unreadable)?;
         let mut dns_names = Vec::new();

@@ -137,8 +137,10 @@ impl Replica {
     /// Probes all known members, and all nodes that have contacted this replica.
     pub(super) async fn probe_peers(&self) -> Vec<PeerReport> {
         let membership = current_metrics(&self.raft).membership_config;
+        let endpoint =
+            |id, recorded: &str| self.network.peers.endpoint(id).unwrap_or_else(|| recorded.to_owned());
         let members: BTreeMap<u64, String> =
-            membership.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();
+            membership.nodes().map(|(id, node)| (*id, endpoint(*id, &node.addr))).collect();
         let mut extra_endpoints = self.empty_replica.known_endpoints();
         // Either address of a node that has moved may be the current one.
         extra_endpoints.retain(|id, endpoint| members.get(id) != Some(endpoint));

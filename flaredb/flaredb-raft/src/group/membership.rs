@@ -142,6 +142,15 @@ impl Group {
         self.change(ChangeMembers::SetNodes(nodes), true).await
     }
 
+    /// Makes this replica reach these members at other endpoints than the membership has, in place of those of
+    /// an earlier call. Members that have all moved can thus elect a leader, which records their endpoints
+    /// with [`Group::set_endpoint`].
+    ///
+    /// A wrong endpoint is as harmless as a dead one, because a node rejects messages for another.
+    pub fn override_endpoints(&self, endpoints: BTreeMap<u64, String>) {
+        self.0.network.peers.set_overrides(endpoints);
+    }
+
     /// Transfers leadership to the voter `to`, or by default to the most up-to-date one. Returns the new
     /// leader.
     ///

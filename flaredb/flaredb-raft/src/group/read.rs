@@ -139,7 +139,8 @@ impl Replica {
                 let (Some(leader), Some(node)) = (forward.leader_id, forward.leader_node) else {
                     return Err(ReadError::Unavailable);
                 };
-                let result = self.network.read_index(leader, &node.addr).await;
+                let endpoint = self.network.peers.endpoint(leader).unwrap_or(node.addr);
+                let result = self.network.read_index(leader, &endpoint).await;
                 result.map_err(|status| {
                     tracing::debug!(region_id = self.region_id, leader, %status, "no read index");
                     ReadError::Unavailable

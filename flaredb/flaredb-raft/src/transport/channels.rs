@@ -56,6 +56,8 @@ pub(crate) type Client = RaftTransportClient<Route>;
 #[derive(Debug, Default)]
 pub(crate) struct PeerStates {
     endpoints: RwLock<BTreeMap<u64, String>>,
+    /// The endpoints of members that have moved. They take precedence over the membership.
+    overrides: RwLock<BTreeMap<u64, String>>,
     /// Members whose last heartbeat failed.
     unresponsive: watch::Sender<BTreeSet<u64>>,
     pub(crate) followers: Followers,
@@ -115,8 +117,13 @@ impl PeerStates {
         self.short_of_space.lock().unwrap_or_else(PoisonError::into_inner).contains(&id)
     }
 
+    pub(crate) fn set_overrides(&self, endpoints: BTreeMap<u64, String>) {
+        *self.overrides.write().unwrap_or_else(PoisonError::into_inner) = endpoints;
+    }
+
     pub(crate) fn endpoint(&self, id: u64) -> Option<String> {
-        self.endpoints.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+        let moved = self.overrides.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
+        moved.or_else(|| self.endpoints.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned())
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests membership changes, and catch-up of new members from snapshots.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use flaredb_raft::{ChangeError, InitializeError, Role};
 
@@ -254,6 +256,31 @@ async fn member_is_reached_at_updated_endpoint() {
         members.into_iter().find(|member| member.id == moved && member.endpoint == endpoint)
     })
     .await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn moved_majority_keeps_write_that_third_member_lacks() {
+    let mut cluster = Cluster::start(1..=3).await;
+    let holder = cluster.leader().await;
+    let lagging = holder % 3 + 1;
+    let absent = lagging % 3 + 1;
+    cluster.kill(lagging).await;
+    cluster.propose("on two members").await.unwrap();
+    cluster.kill(holder).await;
+    cluster.kill(absent).await;
+
+    let mut endpoints = BTreeMap::new();
+    for id in [lagging, holder] {
+        endpoints.insert(id, cluster.restart_at_new_address(id).await);
+    }
+    for id in [lagging, holder] {
+        cluster.group(id).override_endpoints(endpoints.clone());
+    }
+    cluster.propose("after the move").await.unwrap();
+
+    assert_eq!(cluster.wait_for_convergence().await, ["on two members", "after the move"]);
+    assert_eq!(cluster.group(lagging).status().members.iter().filter(|member| member.voter).count(), 3);
     cluster.shutdown().await;
 }
 

@@ -22,10 +22,11 @@ pub(crate) const SERVICES: [(&str, &[u8]); 8] = [
     ("prismnet", prismnet_proto::FILE_DESCRIPTOR_SET),
 ];
 /// Server-to-server gRPC services, which the documents omit.
-const INTERNAL_SERVICES: [&str; 19] = [
+const INTERNAL_SERVICES: [&str; 20] = [
     "photon.cloud.v1.AuditPeers",
     "photon.cloud.v1.BackupTargetRequests",
     "photon.cloud.v1.PortProbes",
+    "photon.join.v1.Addresses",
     "photon.join.v1.Joining",
     "photon.join.v1.SecretChanges",
     "photon.lightningstor.v1.BucketRequests",

@@ -126,17 +126,22 @@ impl CredentialStore {
     }
 
     /// On a voter, reissues the certificates that lack the node's name, its address, an extra SAN or their
-    /// service's shared name. Keys and expiry times are unchanged.
+    /// service's shared name, or that have an address which the node has left. Keys and expiry times are unchanged.
     ///
     /// # Errors
     /// If the directory cannot be read or written.
     pub fn complete_names(&self, node: &str, address: IpAddr) -> Result<(), CredentialError> {
+        let extra_sans = self.read_text(TLS_SAN).unwrap_or_default();
+        let mut vacated = self.own_former_addresses();
+        vacated
+            .retain(|former| *former != address && !extra_sans.lines().any(|san| san.parse() == Ok(*former)));
         for (name, old) in self.certificates()?.into_iter().filter(|_| self.authority_key().exists()) {
             let remaining = Duration::from_secs(old.expires_unix_s.saturating_sub(unix_ms() / 1_000));
-            if let Some(mut leaf) =
-                old.renewal_leaf(Validity::lasting(remaining)).filter(|leaf| is_managed(&leaf.identity))
-                && (self.add_missing_sans(&mut leaf, node, address) || old.has_outdated_names())
-            {
+            let leaf = old.renewal_leaf(Validity::lasting(remaining));
+            let Some(mut leaf) = leaf.filter(|leaf| is_managed(&leaf.identity)) else { continue };
+            leaf.addresses.retain(|listed| !vacated.contains(listed));
+            let has_vacated = vacated.iter().any(|former| old.has_address(*former));
+            if self.add_missing_sans(&mut leaf, node, address) || old.has_outdated_names() || has_vacated {
                 let cert_pem = pki::certify(&self.authority()?, &leaf, &old.public_key)?;
                 self.write(&format!("{name}.crt"), cert_pem.as_bytes())?;
             }

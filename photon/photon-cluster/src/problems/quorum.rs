@@ -81,7 +81,10 @@ pub(super) fn check(rows: &[ProcessRow], roster: &[RosterNode]) -> Vec<Problem> 
         None if quorum.voters == 1 => {
             "start the only voter's node; if it runs, see its stores in: photon status"
         }
-        None => "start the other voters; if they are lost for good: photon node recover",
+        None => {
+            "start the other voters; with new addresses: photon up --address IP; if they are lost for good: photon node \
+             recover"
+        }
         Some(_) if is_degraded => {
             fixes.extend([FixKind::AddVoter.fix(), FixKind::RemoveNode.fix()]);
             "start the missing voter, or replace it: join a node with `photon token create --join --voter`, and then \

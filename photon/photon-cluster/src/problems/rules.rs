@@ -216,7 +216,9 @@ fn absent_node(node: &str, is_voter: bool, message: String) -> Problem {
         Some(join) => format!(", join a standby unless there is one (`{join}`), and then run: {remove}"),
         None => format!(": {remove}"),
     };
-    let advice = format!("start it and check its network; if it is lost{steps}");
+    let advice = format!(
+        "start it and check its network; with a new address: photon up --address IP; if it is lost{steps}"
+    );
     with_fixes(error("node", node, message, &advice), join.into_iter().chain([remove]))
 }
 

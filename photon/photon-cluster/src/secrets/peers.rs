@@ -9,7 +9,7 @@ use photon_projects::Machine;
 use serde::{Deserialize, Serialize};
 
 use super::{SecretError, ledger::json_file};
-use crate::{CredentialStore, credentials::NODE_KEY};
+use crate::{CredentialError, CredentialStore, credentials::NODE_KEY};
 
 /// The list's file in the credential directory.
 pub const PEERS_FILE: &str = "peers.json";
@@ -74,6 +74,14 @@ impl CredentialStore {
 
     /// Stores `peers` if they are newer than the stored list, or if that still equals `outdated`.
     pub fn update_peers(&self, peers: &Peers, outdated: Option<&Peers>) -> Result<(), SecretError> {
+        Ok(self.store_newer_peers(peers, outdated)?)
+    }
+
+    pub(crate) fn store_newer_peers(
+        &self,
+        peers: &Peers,
+        outdated: Option<&Peers>,
+    ) -> Result<(), CredentialError> {
         let _lock = self.lock()?;
         let stored = self.peers();
         if stored.version < peers.version || Some(&stored) == outdated {

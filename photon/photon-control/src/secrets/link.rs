@@ -1,31 +1,19 @@
-//! A connection to another node, on which both sides are identified by their node keys alone.
-//!
-//! The CA and the clock play no part. A node can therefore catch up after its CA was replaced, and a stolen CA
-//! key does not reveal the new secrets.
+//! Asks another node for changed secrets. Both sides are identified by their node keys alone, so a stolen CA key
+//! does not reveal them.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use metadata_store::Cause;
 use photon_cluster::{
-    CredentialStore, join_service_address,
+    CredentialStore,
+    node_keys::NodeChannel,
     secrets::{Ledger, Peer, Peers, Versions},
 };
 use photon_join_proto::v1::{GetChangesRequest, secret_changes_client::SecretChangesClient};
-use photon_runtime::https::crypto_provider;
 use photon_runtime::pki::{is_proof, prove, sha256_hex};
-use rustls::{
-    CertificateError, DigitallySignedStruct, SignatureScheme,
-    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
-    pki_types::{CertificateDer, ServerName, UnixTime},
-    server::ParsedCertificate,
-};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
-use tonic::{
-    Code,
-    transport::{Channel, ClientTlsConfig, Endpoint},
-};
+use tonic::{Code, transport::Channel};
 
 const TIMEOUT: Duration = Duration::from_millis(1_500);
 
@@ -63,12 +51,8 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) fn new(store: &CredentialStore, peer: &Peer) -> Result<Self, Cause> {
-        let algorithms = crypto_provider().signature_verification_algorithms;
-        let verifier = Arc::new(PinnedKey { sha256: peer.key_sha256.clone(), algorithms });
-        let endpoint = Endpoint::from_shared(format!("https://{}", join_service_address(peer.address)))?;
-        let endpoint =
-            endpoint.tls_config_with_verifier(ClientTlsConfig::new().domain_name("localhost"), verifier)?;
-        let client = SecretChangesClient::new(endpoint.connect_timeout(TIMEOUT).connect_lazy());
+        let link = NodeChannel::new(peer.address, vec![peer.key_sha256.clone()], TIMEOUT)?;
+        let client = SecretChangesClient::new(link.channel());
         Ok(Self { client, template: signed_request(store, &peer.key_sha256)? })
     }
 
@@ -111,76 +95,4 @@ pub(super) fn identify<'a>(request: &GetChangesRequest, own_key: &str, peers: &'
 
 fn message_to_sign(recipient: &str) -> Vec<u8> {
     format!("photon-join secrets {recipient}").into_bytes()
-}
-
-/// Accepts a server that proves that it has one key.
-#[derive(Debug)]
-struct PinnedKey {
-    sha256: String,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for PinnedKey {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let key = ParsedCertificate::try_from(end_entity)?.subject_public_key_info();
-        if sha256_hex(&key) != self.sha256 {
-            return Err(CertificateError::ApplicationVerificationFailure.into());
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use photon_runtime::pki::{self, Certified, Validity};
-    use rustls::pki_types::pem::PemObject as _;
-
-    use super::*;
-
-    #[test]
-    fn another_key_from_the_same_ca_is_refused() {
-        let validity = Validity::days(1).unwrap();
-        let ca = pki::create_ca("photon", validity).unwrap();
-        let [pinned, other] =
-            ["n1"; 2].map(|name| pki::issue_to_person(&ca, name, validity).unwrap().cert_pem);
-        let algorithms = crypto_provider().signature_verification_algorithms;
-        let verifier = PinnedKey { sha256: Certified::of_pem(&pinned).unwrap().key_sha256, algorithms };
-        let accepts = |pem: &str| {
-            let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
-            let name = "localhost".try_into().unwrap();
-            verifier.verify_server_cert(&certificate, &[], &name, &[], UnixTime::now()).is_ok()
-        };
-
-        assert!(accepts(&pinned));
-        assert!(!accepts(&other));
-    }
 }

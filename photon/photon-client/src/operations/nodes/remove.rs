@@ -83,7 +83,14 @@ async fn deregister(target: &TargetNode<'_>) {
     }
     if let Ok(vm) = PlasmaVmc::from_context(context, *timeout_s) {
         let request = vm.request(plasmavmc_proto::v1::RemoveMachineRequest { machine: name() });
-        warn_on_failure(reporter, "vm", &node.name, vm.nodes().remove_machine(request).await);
+        let response = vm.nodes().remove_machine(request).await;
+        if response.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition) {
+            reporter.remark(&format!(
+                "if {} joins again with its name and data directory, its instances and volumes return. To give them up:",
+                node.name
+            ));
+        }
+        warn_on_failure(reporter, "vm", &node.name, response);
     }
     if target.has_storage()
         && let Err(error) = async { target.storage().await?.mark_gone().await }.await
