@@ -159,11 +159,15 @@ impl DiskRegistrar {
     }
 
     /// Waits until a healthy local disk is marked offline or failed although the leader reaches this process,
-    /// a disk fails, a failed disk is removed, or a removed one is added.
+    /// a disk fails, a failed disk is removed, a removed one is added, or a missing one turns up on another node.
     async fn wait_for_disk_change(&self, failed: &[(DiskId, String)], missing: &[DiskId]) {
         let mut views = self.cluster().views();
+        let is_elsewhere = |view: &View, disk| {
+            view.disks.get(disk).is_some_and(|known: &KnownDisk| known.address != self.location.address)
+        };
         let is_due = |view: &Arc<View>| {
             failed.iter().any(|(disk, _)| !view.disks.contains_key(disk))
+                || missing.iter().any(|disk| is_elsewhere(view, disk))
                 || missing.is_empty() && self.is_readmitted(view)
         };
         loop {
@@ -196,6 +200,7 @@ impl DiskRegistrar {
         }
         let mut registered = Vec::new();
         let mut missing = Vec::new();
+        let mut has_moved = false;
         let entries: Vec<Record> = store.stream_under(keys::DISKS).try_collect().await?;
         for entry in entries {
             let id = keys::disk_id(&entry.key)?;
@@ -204,6 +209,7 @@ impl DiskRegistrar {
             let stored = folders.get(&id).filter(|stored| !stored.is_removed);
             let current =
                 if let Some(folder) = self.folders.opened.iter().find(|folder| folder.disk.id() == id) {
+                    has_moved |= record.address != *self.location.address;
                     self.rejoin(&folder.disk, &record).await?;
                     self.folder_record(folder)
                 } else if record.address == *self.location.address {
@@ -218,10 +224,19 @@ impl DiskRegistrar {
                 folders.insert(id, current);
             }
         }
+        if has_moved {
+            // They belong to the node that had this address before, which registers them at its new one.
+            missing.clear();
+        }
         let failure = self.failure_of(&missing);
         for id in &missing {
-            let mark_offline =
-                |record| Some(DiskRecord { state: DiskState::Away, failure: failure.clone(), ..record });
+            let mark_offline = |record: DiskRecord| {
+                if record.address != *self.location.address {
+                    // Its node has registered it meanwhile.
+                    return Some(record);
+                }
+                Some(DiskRecord { state: DiskState::Away, failure: failure.clone(), ..record })
+            };
             self.cluster().change_disk(*id, mark_offline).await?;
         }
         let is_removed = |disk: &DiskId| folders.get(disk).map(|folder| folder.is_removed);

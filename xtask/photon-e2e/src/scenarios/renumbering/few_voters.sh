@@ -16,7 +16,7 @@ power_on n2 172.20.5.52
 up_at n2 --address 172.20.5.52
 worker_follows first
 eventually has_addresses n2=172.20.5.52 n3=192.168.1.103
-eventually prints n3 photon cluster members
+eventually grep 'a node returned' n3/logs/chainfire-agent.log
 was_never_forced
 
 add_node n4 172.20.5.54 --voter
