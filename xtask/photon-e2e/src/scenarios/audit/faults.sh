@@ -49,7 +49,7 @@ echo 'A restore leaves the log alone.' >&2
 photon net create after-backup
 photon restore "$backup" --data n1 --yes
 eventually photon net list
-fails prints after-backup photon net list
+omits after-backup photon net list
 stop n1 TERM
 rm -r n1/prismnet/audit/*
 up

@@ -32,10 +32,10 @@ eventually disks_are_settled 3
 eventually photon storage doctor
 
 refused 'node maintenance' photon node drain node-1
-fails prints maintenance photon node list
+omits maintenance photon node list
 as laptop node maintenance node-1
 prints maintenance as laptop node list
-fails prints node-1 photon vm list
+omits node-1 photon vm list
 as laptop node maintenance node-1 --cancel
 
 eventually prints n3 as laptop status

@@ -42,4 +42,4 @@ vrrp one 100
 eventually prints one ask client '[2001:db8:2::100]:81'
 vrrp two 200
 eventually prints two ask client '[2001:db8:2::100]:81'
-eventually fails prints 2001:db8:2::100 at one ip address
+eventually omits 2001:db8:2::100 at one ip address

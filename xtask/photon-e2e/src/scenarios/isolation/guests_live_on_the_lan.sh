@@ -65,8 +65,8 @@ nsenter --net=/run/netns/router socat -u UDP6-RECV:7 CREATE:received &
 sends_from() {
     local to=192.168.1.1 from=$1 options=()
     [[ $1 != *:* ]] || { to='[2001:db8:1::1]' && from="[$1]" && options=(nodad); }
-    at two ip address add "$1" dev eth0 "${options[@]}"
-    at two socat -u - "UDP-SENDTO:$to:7,bind=$from" <<< "from $1."
+    at two ip address add "$1" dev eth0 "${options[@]}" || exit
+    at two socat -u - "UDP-SENDTO:$to:7,bind=$from" <<< "from $1." || exit
     at two ip address delete "$1" dev eth0 2> /dev/null
     at two socat -u - UDP-SENDTO:192.168.1.1:7 <<< "after $1."
     eventually grep -F "after $1." received || exit
@@ -86,5 +86,5 @@ photon lb delete door --cascade --yes
 photon net port delete one --yes
 as shop net port delete two --yes
 photon net delete home --yes
-eventually fails prints PROMISC ip link show eth0
+eventually omits PROMISC ip link show eth0
 prints 'n1 sees' ask pc 192.168.1.10:22

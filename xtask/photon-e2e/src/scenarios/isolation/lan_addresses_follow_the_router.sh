@@ -84,7 +84,7 @@ eventually pings new -I $ipv6 2001:db8:1::1
 eventually has_both shop new
 has_neither default old
 eventually prints 198.18. photon lb member list door
-fails prints $ipv4 photon vm list
+omits $ipv4 photon vm list
 name=$(resolve_old)
 [[ -z $name ]]
 

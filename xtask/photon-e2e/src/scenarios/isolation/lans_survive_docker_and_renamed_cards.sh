@@ -36,7 +36,7 @@ ip link set eth0 down
 ip -4 address flush dev eth0
 ip address add 192.168.1.10/32 dev lo
 eventually prints 'ip link set eth0 up' problems home
-fails prints ,UP ip link show eth0
+omits ,UP ip link show eth0
 configure eth0 192.168.1.10
 ip address delete 192.168.1.10/32 dev lo
 eventually ipv6_of n1
@@ -53,7 +53,7 @@ configure enp1s0 192.168.1.30
 start n1 "$PHOTON" up --data n1 --address 192.168.1.30
 check_guests 192.168.1.30
 eventually prints 'from 192.168.1.30' ip rule
-eventually fails prints 'from 192.168.1.10' ip rule
+eventually omits 'from 192.168.1.10' ip rule
 eventually prints 'photon net update NETWORK --lan eth1,n1=INTERFACE' problems lab
 photon net update lab --lan eth1,n1=enp2s0
 eventually fails prints 'net update' problems lab
@@ -66,7 +66,7 @@ ip link set enp1s0 master br0
 configure br0 192.168.1.30
 photon net access uplink n1 br0
 check_guests 192.168.1.30
-eventually fails prints PROMISC ip link show enp1s0
+eventually omits PROMISC ip link show enp1s0
 echo 1 | tee /proc/sys/net/bridge/bridge-nf-call-ip{,6}tables /proc/sys/net/ipv4/ip_forward
 for program in iptables ip6tables; do $program --policy FORWARD DROP; done
 check_guests 192.168.1.30

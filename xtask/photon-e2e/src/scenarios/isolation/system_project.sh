@@ -8,12 +8,6 @@ s3_status() {
         "http://127.0.0.1:9000/$2" "${@:3}"
 }
 
-# omits TEXT COMMAND...
-omits() {
-    local output
-    output=$("${@:2}") || return
-    [[ $output != *"$1"* ]] || { echo "unexpected $1 in: $output" >&2 && return 1; }
-}
 
 # check_system_project DATA_DIR: PlasmaVMC's key reads each image intact, and the project `default` reaches none.
 check_system_project() {

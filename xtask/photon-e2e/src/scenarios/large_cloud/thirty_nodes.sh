@@ -19,7 +19,7 @@ change() {
 has_rows() { [[ $(grep -cE "$2" "$3") == "$1" ]] || { echo "not $1 rows of $2 in: $(cat "$3")" >&2 && return 1; }; }
 # Up to seven nodes, the table has a row per process. Beyond that, it has one per node.
 status_is_ready() {
-    photon status > status.txt
+    photon status > status.txt || return
     if ((count > 7)); then
         has_rows "$count" '^n[0-9]+ +192\.168\.1\.[0-9]+ .* ready ' status.txt &&
             has_rows $((count - 3)) ' worker ' status.txt &&

@@ -86,7 +86,7 @@ nft 'add table ip watch
 at pc ip address add 198.19.255.254/32 dev eth0
 at pc ip route add 198.51.100.7 via 192.168.1.10
 fails ask pc 198.51.100.7:81,bind=198.19.255.254
-fails prints 'packets 0' nft list chain ip watch before
+omits 'packets 0' nft list chain ip watch before
 prints 'packets 0' nft list chain ip watch after
 
 # Under systemd, PrismNET may not configure firewalld. Its unit writes the same configuration.

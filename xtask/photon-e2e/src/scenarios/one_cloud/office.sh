@@ -54,7 +54,7 @@ vrrp one 100
 eventually prints 'one sees' ask client 10.1.0.100:80
 vrrp two 200
 eventually prints 'two sees' ask client 10.1.0.100:80
-eventually fails prints 10.1.0.100 at one ip address
+eventually omits 10.1.0.100 at one ip address
 
 # IPv6 is routed, not translated.
 at router ip address add 2001:db8:1::1/64 dev lan nodad

@@ -35,7 +35,7 @@ prints 'no certificate covers new.example' noted site update app.example --host 
 prints status=308 visit http://new.example/
 prints status=421 visit http://admin.example/
 certificate wide app.example new.example second.example old.example
-fails prints 'no certificate' noted site update app.example --certificate wide.pem --key wide.key
+omits 'no certificate' noted site update app.example --certificate wide.pem --key wide.key
 for port in 443 8443; do curl -fsS --cacert wide.pem --connect-to ::192.168.1.10: "https://new.example:$port/"; done
 wide=$(photon -o json lb --project shop certificate list | jq -er 'select(length == 1) | .[0].name')
 

@@ -32,4 +32,4 @@ prints 192.168.1.10 resolve nas.a.example
 as a dns zone import a.example a.zone
 prints '"' resolve TXT _acme-challenge.nas.a.example
 eventually prints status=200 visit https://nas.a.example/
-eventually fails prints nas as a dns record list a.example
+eventually omits nas as a dns record list a.example

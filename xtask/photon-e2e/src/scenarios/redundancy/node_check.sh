@@ -8,6 +8,7 @@ status() { photon status 2>&1; }
 predicts() {
     local is_safe=true
     photon -o json node check "${@:3}" > check.json || is_safe=false
+    [[ -s check.json ]] || return
     jq -e --arg kind "$1" --arg outcome "$2" \
         "., .is_safe == $is_safe and any(.kinds[]; .kind == \$kind and .outcome == \$outcome)" check.json >&2
 }

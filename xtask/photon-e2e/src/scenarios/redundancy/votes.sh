@@ -52,7 +52,7 @@ prints 'down (maintenance)' as laptop node list
 up_at "$absent"
 refused "end the maintenance of $absent" photon node maintenance n1
 photon node maintenance "$absent" --cancel
-fails prints maintenance photon node list
+omits maintenance photon node list
 photon node maintenance n1
 photon node maintenance n1 --cancel
 

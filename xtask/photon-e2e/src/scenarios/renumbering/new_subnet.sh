@@ -87,7 +87,7 @@ inside web 'wget -qO- http://172.20.5.20:8000/' | grep open
 eventually photon storage doctor
 WITHIN=180 eventually tolerates_a_failure
 eventually photon doctor
-fails prints 192.168.1.102 openssl x509 -in n2/pki/flaredb-1.crt -noout -ext subjectAltName
+omits 192.168.1.102 openssl x509 -in n2/pki/flaredb-1.crt -noout -ext subjectAltName
 
 # The node of the instance with a replica fails.
 inside web 'echo after the move > /root/note && sync'

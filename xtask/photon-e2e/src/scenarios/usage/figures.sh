@@ -76,5 +76,5 @@ photon lb delete web --cascade --yes
 photon vm delete web --yes
 eventually test ! -e "n1/plasmavmc/usage/$id.v1"
 prints plasmavmc_node_cpu_seconds_total metrics plasmavmc
-fails prints "$id" metrics plasmavmc 2> /dev/null
-fails prints 'name="web"' metrics fiberlb 2> /dev/null
+omits "$id" metrics plasmavmc 2> /dev/null
+omits 'name="web"' metrics fiberlb 2> /dev/null

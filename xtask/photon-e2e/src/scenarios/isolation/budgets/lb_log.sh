@@ -4,7 +4,7 @@
 log_has() { grep -rq "$1" "$(find n1 -name access-logs)"; }
 # Logs 1 MiB, and succeeds once b's first entry is gone.
 log_displace() {
-    at pc curl -sS "http://192.168.1.10:8004/$(printf '%02000d' 0)[1-500]" > /dev/null
+    at pc curl -sS "http://192.168.1.10:8004/$(printf '%02000d' 0)[1-500]" > /dev/null || return
     fails log_has first-of-b
 }
 
