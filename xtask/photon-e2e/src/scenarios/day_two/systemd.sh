@@ -54,7 +54,9 @@ prints 'switched off' inside 'photon vm log web'
 
 inside 'apt-get purge -y photon'
 refused '' inside "pgrep -af '^[^ ]*(qemu-system|/photon/bin/)'"
-refused '' inside 'find /etc/systemd/system | grep -E "photon|flaredb|plasmavmc"'
-refused '' inside '{ ip link; nft list tables; ls /sys/fs/bpf; } | grep -E "prismnet|fiberlb|: pn"'
+inside 'find /etc/systemd/system' > units.txt
+if grep -E 'photon|flaredb|plasmavmc' units.txt; then exit 1; fi
+inside 'ip link; nft list tables; ls /sys/fs/bpf' > kernel.txt
+if grep -E 'prismnet|fiberlb|: pn' kernel.txt; then exit 1; fi
 inside 'test -e /var/lib/photon/pki/sealing.toml'
 stop container TERM

@@ -8,7 +8,6 @@ s3_status() {
         "http://127.0.0.1:9000/$2" "${@:3}"
 }
 
-
 # check_system_project DATA_DIR: PlasmaVMC's key reads each image intact, and the project `default` reaches none.
 check_system_project() {
     local key=$1/pki/images-key.json id sha256

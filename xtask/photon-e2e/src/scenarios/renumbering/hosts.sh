@@ -33,7 +33,7 @@ power_off() {
         end_all "$node" 2> /dev/null
         unset "pids[$node]"
         ip netns delete "$node"
-        umount "$node.bpf"
+        if mountpoint -q "$node.bpf"; then umount "$node.bpf"; fi
     done
 }
 # add_node NODE ADDRESS [--voter]

@@ -22,7 +22,8 @@ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key
 photon dns zone create example.org
 photon dns record create example.org ns A 192.168.1.102
 photon lb address-pool create office --range 192.168.1.200-192.168.1.210 --interface eth0
-photon lb site add shop.example.org --certificate cert.pem --key key.pem --member 192.168.1.20:8000 --address-pool office
+photon lb site add shop.example.org --certificate cert.pem --key key.pem --member 192.168.1.20:8000 --address-pool office \
+    --dns-name shop.example.org
 photon net group allow default all --from 192.168.1.0/24
 photon net access allow 192.168.1.20 tcp:8000
 
@@ -90,9 +91,10 @@ eventually photon doctor
 omits 192.168.1.102 openssl x509 -in n2/pki/flaredb-1.crt -noout -ext subjectAltName
 
 # The node of the instance with a replica fails.
-inside web 'echo after the move > /root/note && sync'
+last_sector=$(($(inside web 'cat /sys/block/vda/size') - 1))
+inside web "echo after the move | dd of=/dev/vda seek=$last_sector conv=sync,fsync"
 power_off n3
 eventually photon dns record create example.org after TXT written
 eventually has kept/object object
 eventually site_works 172.20.5.54
-WITHIN=400 eventually inside web 'grep after /root/note'
+WITHIN=400 eventually inside web "dd if=/dev/vda skip=$last_sector count=1 | grep 'after the move'"
