@@ -67,7 +67,8 @@ pub(crate) fn configure(paths: &Paths, options: &Options) -> Result<Option<Renum
             name.is_none_or(|name| name == old_name),
             "this node is already named {old_name} and cannot be renamed; leave out --name"
         );
-        match stored.as_ref().filter(|_| pending.is_none()) {
+        match &stored {
+            Some(node) if pending.is_some() => add_address(paths, &LocalNode { address, ..node.clone() })?,
             Some(member) => renumbered = renumbering::run(paths, member, address, &options.peers)?,
             None => add_address(paths, &LocalNode::first(old_name.to_owned(), address))?,
         }

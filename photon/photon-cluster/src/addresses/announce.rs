@@ -53,7 +53,7 @@ pub enum MoveError {
     /// The node cannot recognize the others.
     #[error("this node has no list of the other nodes' keys; start it once at its old address")]
     UnknownPeers,
-    /// The operator has ended the wait.
+    /// The operator cancelled the wait.
     #[error("the change of address was interrupted; run the same command again")]
     Cancelled,
     /// A credential file cannot be read or written.

@@ -25,8 +25,7 @@ power_off n2 n4
 power_on n2 172.20.5.62
 spawn_at n2 --address 172.20.5.62
 eventually grep 'waiting for a majority of the voters; on n4' n2.log
-kill -INT "${pids[n2]}"
-eventually grep interrupted n2.log
+interrupt n2
 refused 'photon node recover --address IP' photon node recover --data n2 --yes
 photon node recover --data n2 --address 172.20.5.62 --yes
 up_at n2

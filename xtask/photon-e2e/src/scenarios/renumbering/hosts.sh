@@ -8,8 +8,9 @@ export PLASMAVMC__NODE__ACCELERATOR=tcg
 export {FLAREDB,CHAINFIRE}__RAFT__{HEARTBEAT_MS=400,ELECTION_TIMEOUT_MIN_MS=1000,ELECTION_TIMEOUT_MAX_MS=2000}
 at router ip address add 172.20.5.1/24 dev lan
 
-# The node at which the operator types.
-terminal=n2
+# type_at NODE: selects the node at which the operator types.
+type_at() { terminal=$1; }
+type_at n2
 photon() { on "$terminal" "$@"; }
 
 # power_on NODE ADDRESS [CARD]
@@ -35,6 +36,11 @@ power_off() {
         ip netns delete "$node"
         if mountpoint -q "$node.bpf"; then umount "$node.bpf"; fi
     done
+}
+# interrupt NODE: presses Ctrl-C while its `photon up` waits.
+interrupt() {
+    kill -INT "${pids[$1]}"
+    eventually grep interrupted "$1.log"
 }
 # add_node NODE ADDRESS [--voter]
 add_node() {

@@ -47,7 +47,7 @@ identities > before
 
 # Only n3 and n4 have this write.
 power_off n2
-terminal=n3
+type_at n3
 eventually photon dns record create example.org last TXT written
 power_off n3 n4
 
@@ -66,7 +66,7 @@ spawn_at n2 --address 172.20.5.52 --peer 172.20.5.53
 eventually grep 'waiting for a majority of the voters; on n3, n4: photon up --address IP --peer 172.20.5.52' n2.log
 up_at n3 --address 172.20.5.53 --peer 172.20.5.52
 is_up n2
-terminal=n2
+type_at n2
 eventually prints written photon dns record list example.org
 eventually grep 'n4 has not answered' n2.log
 up_at n4 --address 172.20.5.54 --peer 172.20.5.52

@@ -40,7 +40,7 @@ writer=$!
 set_address n3 192.168.1.113
 refused 'photon up --address' on n3 doctor
 fails grep -E 'node (remove|recover)' refusal.log
-refused 'another `photon up` runs' on n3 up --data n3 --address 192.168.1.113
+refused 'stop it with Ctrl-C' on n3 up --data n3 --address 192.168.1.113
 move n3 192.168.1.113
 eventually has_addresses n2=192.168.1.102 n3=192.168.1.113 n4=192.168.1.104 n5=192.168.1.105
 touch enough
@@ -63,8 +63,7 @@ set_address n5 172.20.5.54
 spawn_at n5 --address 172.20.5.54
 eventually grep 'waiting for n4 to give up 172.20.5.54' n5.log
 prints 192.168.1.105 photon node list
-kill -INT "${pids[n5]}"
-eventually grep 'interrupted' n5.log
+interrupt n5
 set_address n5 172.20.5.55
 up_at n5 --address 172.20.5.55
 set_address n4 172.20.5.54
@@ -101,6 +100,6 @@ power_off n5 n6
 
 was_never_forced
 power_off n2
-terminal=n3
+type_at n3
 eventually photon dns record create example.org last TXT written
 prints w1. photon dns record list example.org
