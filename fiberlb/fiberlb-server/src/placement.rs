@@ -111,13 +111,16 @@ impl<'a> Placement<'a> {
 
     /// The remedies for [`Self::reasons`].
     pub(crate) fn fix(&self) -> String {
-        let update = format!("photon lb address-pool update {}", self.pool);
+        let pool = &self.pool;
         let remedy = |obstacle: &InterfaceError| match obstacle {
             InterfaceError::Missing(_) => {
-                format!("select the interface by subnet: {update} --auto-interface")
+                format!(
+                    "select the interface by subnet: photon lb address-pool update {pool} --auto-interface"
+                )
             }
             InterfaceError::NoSubnet(_) => format!(
-                "connect the node to that subnet, or run `{update} --range FIRST-LAST` or `{update} --interface NAME`"
+                "connect the node to that subnet, or run `photon lb address-pool update {pool} --range FIRST-LAST` \
+                 or `photon lb address-pool update {pool} --interface NAME`"
             ),
             InterfaceError::Down(_) => "connect the interface and bring it up".to_owned(),
             InterfaceError::Unusable(_) => "give FiberLB CAP_NET_RAW, and see its log".to_owned(),
@@ -125,7 +128,7 @@ impl<'a> Placement<'a> {
         let remedies: BTreeSet<String> = self.obstacles.keys().map(remedy).collect();
         let mut remedies = Vec::from_iter(remedies);
         if !self.excluded.is_empty() {
-            remedies.push(format!("use all nodes: {update} --all-nodes"));
+            remedies.push(format!("use all nodes: photon lb address-pool update {pool} --all-nodes"));
         }
         remedies.join("; ")
     }

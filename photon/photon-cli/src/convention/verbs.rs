@@ -1,8 +1,8 @@
 //! The words that may end a command, by their effect.
 
 const READING: &str = "audit ca check completions credentials diff doctor export exposed flows get graph \
-    history list logs man members names plan pools presign scan schedules services show stats status top trace \
-    usage watch whoami why";
+    history list logs man members names old-addresses plan pools presign scan schedules services show stats \
+    status top trace usage watch whoami why";
 const REMOVING: &str = "delete disallow discard end remove reset revoke uninstall unlink unschedule";
 const CHANGING: &str = "acls add adopt all allow apply assign attach block capture change-password clone \
     close complete confirm-ds connect console copies copy cordon create defaults detach disable disconnect \
