@@ -47,8 +47,17 @@ prints 'still runs the old program' inside 'dpkg -i photon.deb'
 eventually prints 'still runs the old program' inside 'photon doctor'
 inside 'photon up --install'
 eventually prints "$first" inside 'curl -fsS -m5 127.0.0.1/cgi-bin/who'
+
+# So does a new address, which needs neither `photon down` nor `--install`.
+inside 'ip link add lan up type bridge'
+for address in 192.168.1.10 192.168.1.11; do
+    inside "ip -4 address flush lan; ip address add $address/24 dev lan; photon up --address $address"
+    eventually prints $address inside 'photon node list'
+    eventually prints "$first" inside 'curl -fsS -m5 127.0.0.1/cgi-bin/who'
+done
 stop container TERM
 boot
+inside 'ip link add lan up type bridge; ip address add 192.168.1.12/24 dev lan; photon up --address 192.168.1.12'
 works
 prints 'switched off' inside 'photon vm log web'
 
