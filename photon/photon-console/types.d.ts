@@ -82,6 +82,8 @@ interface Action {
 }
 /** An action that stays in the project in which its button was shown. */
 interface BoundAction extends Action {
+  /** The project file that manages the action's resource. */
+  file?: string;
   project: string;
 }
 /** A change that a service suggests. An argument is absent if the user must choose it. */

@@ -26,6 +26,7 @@ mod schema;
 mod scope;
 mod server;
 mod store;
+mod transfers;
 
 use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};

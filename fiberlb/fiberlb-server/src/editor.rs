@@ -61,7 +61,7 @@ pub(crate) use self::{
     guests::SyncGuests,
     hosts::SyncHost,
     listeners::{CreateListener, DeleteListener, UpdateListener},
-    members::{CreateMember, DeleteMember, UpdateMember},
+    members::{CreateMember, DeleteMember, SetMemberDrain, UpdateMember},
     orders::{ClaimOrder, OrderStep, RecordOrderStep},
     policies::{CreatePolicy, DeletePolicy, UpdatePolicy, find_policy},
     pools::{CreatePool, DeletePool, UpdatePool},

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
+use fiberlb_proto::v1::MemberHealth;
 use metadata_store::Version;
 use uuid::Uuid;
 
@@ -27,8 +28,10 @@ pub(crate) struct Tree {
 #[derive(Debug)]
 pub(crate) struct PoolTree {
     pub(crate) pool: Stored<PoolRecord>,
-    pub(crate) members: Vec<(SocketAddr, Version, MemberRecord)>,
+    pub(crate) members: Vec<MemberEntry>,
 }
+
+type MemberEntry = (SocketAddr, Version, MemberRecord);
 
 /// A status of one listener or member, and the nodes that report it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,36 +83,62 @@ impl Tree {
     /// The status of a member, grouping the nodes that agree.
     pub(crate) fn member_findings(
         &self,
-        PoolTree { pool, .. }: &PoolTree,
-        (_, version, member): &(SocketAddr, Version, MemberRecord),
+        branch: &PoolTree,
+        member: &MemberEntry,
         nodes: &NodeRecords,
     ) -> Vec<Finding> {
+        group_by_status(nodes, |node| self.member_on_node(branch, member, node).1)
+    }
+
+    /// A member serves if one node can use it, as the others may be unable to reach any member.
+    pub(crate) fn member_health(
+        &self,
+        branch: &PoolTree,
+        member: &MemberEntry,
+        nodes: &NodeRecords,
+    ) -> MemberHealth {
+        let all: Vec<_> = nodes.values().map(|node| self.member_on_node(branch, member, node).0).collect();
+        let ranking = [MemberHealth::Pending, MemberHealth::Healthy, MemberHealth::Failing];
+        ranking.into_iter().find(|health| all.contains(health)).unwrap_or(MemberHealth::Unused)
+    }
+
+    fn member_on_node(
+        &self,
+        branch: &PoolTree,
+        (_, version, member): &MemberEntry,
+        node: &NodeRecord,
+    ) -> (MemberHealth, Reason) {
+        let pool = &branch.pool;
+        if let Some(reason) = member.broken_reason() {
+            return (MemberHealth::Failing, (false, format!("broken: {reason}")));
+        }
+        let unused = |message: &str| (MemberHealth::Unused, (false, message.to_owned()));
+        if let Some(message) = self.disabled_reason(pool, member) {
+            return unused(message);
+        }
+        if member.is_held_back(branch.members.iter().map(|(_, _, other)| other)) {
+            return unused(&format!("drained by a deployment of {}", member.drained_by));
+        }
         let listeners: Vec<&Stored<ListenerRecord>> = self.listeners_of(pool.id).collect();
+        if listeners.is_empty() {
+            return unused("no enabled listener uses the pool");
+        }
         let versions = listeners.iter().map(|listener| listener.version);
-        let required_version =
-            versions.fold(self.balancer.version.max(pool.version).max(*version), Version::max);
-        let disabled_reason = self
-            .disabled_reason(pool, member)
-            .or_else(|| listeners.is_empty().then_some("no enabled listener uses the pool"));
-        let is_checked = pool.record.enabled_monitor().is_some();
-        group_by_status(nodes, |node| {
-            if let Some(reason) = member.broken_reason() {
-                return (false, format!("broken: {reason}"));
-            }
-            if let Some(message) = disabled_reason {
-                return (false, message.to_owned());
-            }
-            if node.version < required_version {
-                return (false, NOT_APPLIED.to_owned());
-            }
-            let is_unserved = |listener: &&Stored<ListenerRecord>| {
-                reported_status(&node.listeners, listener.id).is_some_and(|(gets_traffic, _)| !gets_traffic)
-            };
-            if listeners.iter().all(is_unserved) {
-                return (false, "the node serves none of the pool's listeners".to_owned());
-            }
-            member_status(node, member.id, is_checked)
-        })
+        if node.version < versions.fold(self.balancer.version.max(pool.version).max(*version), Version::max) {
+            return (MemberHealth::Pending, (false, NOT_APPLIED.to_owned()));
+        }
+        let is_unserved = |listener: &&Stored<ListenerRecord>| {
+            reported_status(&node.listeners, listener.id).is_some_and(|(gets_traffic, _)| !gets_traffic)
+        };
+        if listeners.iter().all(is_unserved) {
+            return unused("the node serves none of the pool's listeners");
+        }
+        let health = match node.members.iter().find(|remark| remark.ids.contains(&member.id)) {
+            Some(remark) if remark.is_down => MemberHealth::Failing,
+            Some(_) if !member.is_backup => MemberHealth::Pending,
+            _ => MemberHealth::Healthy,
+        };
+        (health, member_status(node, member.id, pool.record.enabled_monitor().is_some()))
     }
 
     /// The reason why the configuration sends no traffic to a member, if any.
@@ -232,6 +261,38 @@ mod tests {
         let listener: Vec<_> =
             listener.iter().map(|finding| (finding.message.as_str(), finding.nodes.join(" "))).collect();
         assert_eq!(listener, [("the port is taken", "e".to_owned()), ("listening", "a b c d".to_owned())]);
+    }
+
+    #[test]
+    fn member_is_healthy_once_no_node_is_undecided_and_one_uses_it() {
+        let tree = tree();
+        let pool = &tree.pools[0];
+        let health = |nodes: &[&NodeRecord]| {
+            let nodes = nodes.iter().enumerate().map(|(index, node)| (index.to_string(), (*node).clone()));
+            tree.member_health(pool, &pool.members[0], &nodes.collect())
+        };
+        let down = NodeRecord { members: remark("down: refused", pool.members[0].2.id), ..node_at(4) };
+        let mut unchecked = down.clone();
+        unchecked.members[0].is_down = false;
+
+        assert_eq!(health(&[&node_at(4), &down]), MemberHealth::Healthy);
+        assert_eq!(health(&[&node_at(4), &unchecked]), MemberHealth::Pending);
+        assert_eq!(health(&[&node_at(4), &node_at(3)]), MemberHealth::Pending);
+        assert_eq!(health(&[&down]), MemberHealth::Failing);
+    }
+
+    #[test]
+    fn deployment_never_drains_the_last_usable_member() {
+        let nodes = NodeRecords::from([("a".to_owned(), node_at(4))]);
+        let mut tree = tree();
+        tree.pools[0].members[0].2.drained_by = "shop".to_owned();
+        let other = MemberRecord { weight: 0, ..examples::member() };
+        tree.pools[0].members.push(("10.0.0.6:80".parse().unwrap(), Version(4), other));
+        assert!(findings(&tree, &nodes)[0].0);
+
+        tree.pools[0].members[1].2.weight = 1;
+
+        assert_eq!(findings(&tree, &nodes)[0].1, "drained by a deployment of shop");
     }
 
     #[test]

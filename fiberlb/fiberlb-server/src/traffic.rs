@@ -1,12 +1,16 @@
-//! This node's access log entries and member counters, for the control API and Prometheus.
+//! This node's access log entries, member counters and requested health checks, for the control API and Prometheus.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use fiberlb_balance::{Member, stats::LATENCY_BOUNDS_US};
-use fiberlb_proto::v1::{GetNodeTrafficRequest, GetNodeTrafficResponse, MemberCounters};
+use fiberlb_proto::v1::{CheckMemberResponse, GetNodeTrafficRequest, GetNodeTrafficResponse, MemberCounters};
 use futures::FutureExt as _;
 use metadata_store::Version;
-use photon_runtime::Takeover;
+use photon_runtime::{Budget, Takeover};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric as _, MetricEncoder, NoLabelSet},
@@ -21,6 +25,7 @@ use uuid::Uuid;
 
 use crate::{
     access_log::LogFiles,
+    checks::probe,
     plan::{Plan, Target},
 };
 
@@ -28,6 +33,9 @@ use crate::{
 pub(crate) const ENTRIES_MAX: u32 = 1_000;
 /// A query may scan a project's whole log, so only one runs at a time.
 static READERS: Semaphore = Semaphore::const_new(1);
+/// The requested health checks that are running, by project.
+static CHECKS: LazyLock<Budget> = LazyLock::new(Budget::default);
+const PROJECT_CHECKS_MAX: usize = 32;
 
 #[derive(Debug, Clone)]
 pub(crate) struct NodeTraffic {
@@ -44,10 +52,16 @@ impl NodeTraffic {
         &self,
         request: GetNodeTrafficRequest,
     ) -> Result<GetNodeTrafficResponse, Status> {
-        let GetNodeTrafficRequest { project_id, listener_ids, limit, pool_id } = request;
+        let GetNodeTrafficRequest { project_id, listener_ids, limit, pool_id, checked_member_id } = request;
         let mut response = GetNodeTrafficResponse { node: self.node.clone(), ..Default::default() };
-        if let Ok(pool) = pool_id.parse() {
-            self.add_member_counters(pool, &mut response);
+        match (pool_id.parse(), checked_member_id.parse()) {
+            (Ok(pool), Ok(member)) => {
+                let reason = Box::pin(self.check_member(pool, member)).await.err();
+                let has_passed = reason.is_none();
+                response.check = Some(CheckMemberResponse { has_passed, reason: reason.unwrap_or_default() });
+            }
+            (Ok(pool), Err(_)) => self.add_member_counters(pool, &mut response),
+            (Err(_), _) => {}
         }
         if !listener_ids.is_empty() {
             let logs = self.logs.clone();
@@ -60,6 +74,15 @@ impl NodeTraffic {
             response.entries.iter_mut().for_each(|entry| entry.node.clone_from(&self.node));
         }
         Ok(response)
+    }
+
+    async fn check_member(&self, pool: Uuid, member: Uuid) -> Result<(), String> {
+        let pool = self.plans.borrow().pools.get(&pool).cloned().ok_or("the node does not serve the pool")?;
+        let Some((target, check)) = pool.check_of(member)? else { return Ok(()) };
+        let _permit = CHECKS
+            .try_acquire(pool.tenant.project.clone(), PROJECT_CHECKS_MAX)
+            .ok_or("the project is running too many checks")?;
+        probe::check(&target, &check).await.ok_or("the node is short of resources")?
     }
 
     fn add_member_counters(&self, pool: Uuid, response: &mut GetNodeTrafficResponse) {

@@ -28,11 +28,11 @@ mod webhooks;
 use lightningstor_proto::v1::{
     self, AccessKey, CreateAccessKeyRequest, CreateAccessKeyResponse, CreateScopedAccessKeyRequest,
     DeleteAccessKeyRequest, DeleteAccessKeyResponse, GetSigningKeyRequest, GetSigningKeyResponse,
-    ListAccessKeysRequest, ListAccessKeysResponse, access_keys_server::AccessKeys,
+    ListAccessKeysRequest, ListAccessKeysResponse, UpdateAccessKeyRequest, access_keys_server::AccessKeys,
 };
 use metadata_store::{Compare, MetadataStore as _, Record, StoreError, Token, Version, Write};
 use photon_projects::{Grant, Project, Projects, SYSTEM_PROJECT, ownership::Ownership};
-use photon_records::declarations::current_mark;
+use photon_records::declarations::{Mark, current_mark};
 use photon_runtime::{
     Action, Context, Resource, UserRef,
     advice::{invalid_field, not_found},
@@ -52,6 +52,7 @@ use crate::{
     S3Config,
     accounting::resource_counts::{Kind, QuotaError},
     background::access_keys,
+    checks::file_keys,
     clock,
     commits::{Change, CommitError},
     metadata::{
@@ -158,10 +159,7 @@ impl Api {
         let CreateAccessKeyRequest { project, comment, is_read_only } = request;
         let project = self.project(caller, &project).await?;
         caller.allow(key_action(is_read_only), &project.id)?;
-        if comment.len() > COMMENT_BYTES_MAX {
-            let description = format!("{} bytes, expected at most {COMMENT_BYTES_MAX}", comment.len());
-            return Err(invalid_field("comment", description));
-        }
+        validate_comment(&comment)?;
         if let Some(scope) = scope.as_ref().filter(|scope| scope.has_bucket_list()) {
             self.check_listed_buckets(scope, &project.id).await?;
         }
@@ -241,8 +239,46 @@ impl Api {
                 expires_unix_ms: scope.expires_unix_ms.unwrap_or_default(),
                 is_append_only: scope.is_append_only,
             }),
+            ..AccessKey::default()
         }
     }
+
+    /// Describes a stored key, with its names in a project file.
+    fn describe_key(&self, entry: &Record) -> Result<AccessKey, StoreError> {
+        let mark = Mark::of(entry)?.unwrap_or_default();
+        let (name, instance) = file_keys::split_name(&mark.name);
+        Ok(AccessKey {
+            name: name.to_owned(),
+            instance: instance.to_owned(),
+            file: mark.file.clone(),
+            ..self.key_to_proto(&entry.key[keys::ACCESS_KEYS.len()..], entry.decode()?)
+        })
+    }
+
+    /// Returns a key that the caller may change: any of an editor's project, or a viewer's own.
+    async fn changeable_key(&self, caller: &Caller, id: &str) -> Result<(Record, AccessKeyRecord), Status> {
+        let not_found =
+            || Status::not_found(format!("there is no access key {id:?}; see: photon storage key list"));
+        let entry = self.objects.store.get(&keys::access_key(id), Version::ABSENT).await;
+        let entry = entry.map_err(|error| store_status(&error))?.ok_or_else(not_found)?;
+        let record = entry.decode::<AccessKeyRecord>().map_err(|error| store_status(&error))?;
+        if !caller.sees(&record.project) {
+            return Err(not_found());
+        }
+        if record.reader != Some(caller.principal().to_string()) {
+            caller.allow(Action::Write, &record.project)?;
+        }
+        photon_runtime::audit::current().set_project(&record.project);
+        Ok((entry, record))
+    }
+}
+
+fn validate_comment(comment: &str) -> Result<(), Status> {
+    if comment.len() > COMMENT_BYTES_MAX {
+        let description = format!("{} bytes, expected at most {COMMENT_BYTES_MAX}", comment.len());
+        return Err(invalid_field("comment", description));
+    }
+    Ok(())
 }
 
 /// The permission needed to create a key, so that no key has more rights than its creator.
@@ -410,12 +446,29 @@ impl AccessKeys for Api {
         let page = parse_page(page_size, page_token)?;
         let page = visibility::page(store, keys::ACCESS_KEYS, page, is_visible).await;
         let (entries, next_page_token) = page.map_err(|error| store_status(&error))?;
-        let key = |entry: &Record| {
-            let id = &entry.key[keys::ACCESS_KEYS.len()..];
-            entry.decode().map(|record| self.key_to_proto(id, record)).map_err(|error| store_status(&error))
-        };
-        let keys = entries.iter().map(key).collect::<Result<_, _>>()?;
+        let keys: Result<_, _> = entries.iter().map(|entry| self.describe_key(entry)).collect();
+        let keys = keys.map_err(|error| store_status(&error))?;
         Ok(Response::new(ListAccessKeysResponse { keys, next_page_token }))
+    }
+
+    async fn update_access_key(
+        &self,
+        request: Request<UpdateAccessKeyRequest>,
+    ) -> Result<Response<AccessKey>, Status> {
+        let caller = Caller::admit(&request, Action::Read)?;
+        let UpdateAccessKeyRequest { id, comment } = request.into_inner();
+        validate_comment(&comment)?;
+        let (mut entry, record) = self.changeable_key(&caller, &id).await?;
+        let update = async {
+            entry.value =
+                metadata_store::rewrite(&entry.key, &AccessKeyRecord { comment, ..record }, &entry.value)?;
+            self.objects.store.compare_and_set(&entry.key, entry.version, entry.value.clone()).await?;
+            self.describe_key(&entry)
+        };
+        match update.await {
+            Err(StoreError::Conflict(_)) => Err(Status::aborted("the key has just changed; try again")),
+            result => result.map(Response::new).map_err(|error| store_status(&error)),
+        }
     }
 
     async fn delete_access_key(
@@ -423,20 +476,7 @@ impl AccessKeys for Api {
         request: Request<DeleteAccessKeyRequest>,
     ) -> Result<Response<DeleteAccessKeyResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
-        let id = request.into_inner().id;
-        let key = keys::access_key(&id);
-        let not_found =
-            || Status::not_found(format!("there is no access key {id:?}; see: photon storage key list"));
-        let entry = self.objects.store.get(&key, Version::ABSENT).await;
-        let entry = entry.map_err(|error| store_status(&error))?.ok_or_else(not_found)?;
-        let record = entry.decode::<AccessKeyRecord>().map_err(|error| store_status(&error))?;
-        if !caller.sees(&record.project) {
-            return Err(not_found());
-        }
-        if record.reader != Some(caller.principal().to_string()) {
-            caller.allow(Action::Write, &record.project)?;
-        }
-        photon_runtime::audit::current().set_project(&record.project);
+        let (entry, _) = self.changeable_key(&caller, &request.get_ref().id).await?;
         access_keys::delete(&self.objects, entry).await.map_err(|error| commit_status(&error))?;
         Ok(Response::new(DeleteAccessKeyResponse {}))
     }

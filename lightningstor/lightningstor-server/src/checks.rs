@@ -5,6 +5,7 @@
 //! then applies the same model to each object, if there are few enough.
 
 mod buckets;
+pub(crate) mod file_keys;
 mod removal;
 mod snapshot;
 
@@ -16,8 +17,9 @@ use std::{
 
 use http::Uri;
 use metadata_store::Backend;
-use photon_checks::{Checker, Impact, Kind, Node, NodeLoss, Outcome, PublicPort};
-use photon_runtime::OpenPort;
+use photon_checks::{Checker, Impact, Kind, Node, NodeLoss, Outcome, PublicPort, ResourceProblem};
+use photon_projects::Projects;
+use photon_runtime::{OpenPort, errors::chain};
 use tonic::Status;
 
 pub(crate) use self::removal::removal_risk;
@@ -46,6 +48,7 @@ pub(crate) struct Checks {
     own_address: String,
     ports: Vec<SocketAddr>,
     snapshots: Snapshots,
+    projects: Option<Projects>,
 }
 
 impl Checks {
@@ -57,7 +60,13 @@ impl Checks {
             own_address: own_address.to_owned(),
             ports: Vec::new(),
             snapshots: Snapshots::default(),
+            projects: None,
         }
+    }
+
+    /// Enables the checks of the keys' owners.
+    pub(crate) fn with_projects(self, projects: Projects) -> Self {
+        Self { projects: Some(projects), ..self }
     }
 
     pub(crate) fn with_port(mut self, port: &OpenPort) -> Self {
@@ -174,6 +183,12 @@ impl Checker for Checks {
             }
         }
         Ok(impacts)
+    }
+
+    async fn problems(&self) -> Result<Vec<ResourceProblem>, Status> {
+        let Some(projects) = &self.projects else { return Ok(Vec::new()) };
+        let result = file_keys::suspended(&self.store, projects).await;
+        result.map_err(|error| Status::unavailable(chain(&error).to_string()))
     }
 
     async fn public_ports(&self) -> Result<Vec<PublicPort>, Status> {

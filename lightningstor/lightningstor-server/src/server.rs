@@ -176,7 +176,8 @@ impl Service for LightningStor {
         );
         let webhooks =
             WebhooksServer::new(webhooks).max_decoding_message_size(config.server.message_size_max());
-        let grpc = photon_checks::serve(grpc, Arc::new(checks), projects.clone());
+        let grpc =
+            photon_checks::serve(grpc, Arc::new(checks.with_projects(projects.clone())), projects.clone());
         let s3 = S3::new(objects, Some(projects.clone()), &config.s3);
         let grpc = api.serve_declarations(grpc.service(webhooks), s3.clone());
         let s3 = s3_server(s3, &config.s3, &context);

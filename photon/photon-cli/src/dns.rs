@@ -21,6 +21,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Subcommand;
 
+use photon_client::syntax::names::{absolute, qualify_in_zone};
 use photon_runtime::output::Output;
 
 pub(crate) use self::{dashes::escape_dash_values, domain::project_of_domain, zone::project_of_zone};
@@ -67,11 +68,6 @@ pub(crate) async fn run(
     }
 }
 
-/// Returns `name` with a trailing dot.
-fn absolute(name: &str) -> String {
-    if name.ends_with('.') { name.to_owned() } else { format!("{name}.") }
-}
-
 /// Treats a host or mailbox name that contains a dot as fully qualified. Single labels and `user@domain` are
 /// left for the server to qualify.
 fn qualify_host(name: &str) -> String {
@@ -84,25 +80,6 @@ fn owner_name(name: &str, zone: &str) -> String {
     let qualified = qualify_in_zone(name, zone);
     let is_ambiguous = name.contains('.') && !qualified.eq_ignore_ascii_case(&absolute(name));
     if is_ambiguous { name.to_owned() } else { qualified }
-}
-
-/// Resolves `name` against `zone` to a fully qualified name.
-pub(crate) fn qualify_in_zone(name: &str, zone: &str) -> String {
-    let zone = absolute(zone);
-    if name == "@" || name.is_empty() {
-        return zone;
-    }
-    if name.ends_with('.') {
-        return name.to_owned();
-    }
-    let dotted = absolute(name);
-    let lowercase = dotted.to_ascii_lowercase();
-    let suffix = zone.to_ascii_lowercase();
-    if lowercase == suffix || lowercase.ends_with(&format!(".{suffix}")) {
-        dotted
-    } else {
-        format!("{name}.{zone}")
-    }
 }
 
 #[cfg(test)]

@@ -80,6 +80,18 @@ fn suggest_fix(error: &anyhow::Error) -> Option<String> {
     Some(format!("{purpose}: {fix}{project}"))
 }
 
+/// The context of an error after a command has waited for a guest in vain.
+#[derive(Debug)]
+pub(crate) struct GuestSilent {
+    pub(crate) wait_s: u16,
+}
+
+impl std::fmt::Display for GuestSilent {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the guest did not answer within {} s", self.wait_s)
+    }
+}
+
 fn next_step(error: &anyhow::Error, is_dns_command: bool) -> Option<&'static str> {
     let status = find_cause::<Status>(error)?;
     Some(match status.code() {
@@ -90,6 +102,9 @@ fn next_step(error: &anyhow::Error, is_dns_command: bool) -> Option<&'static str
         Code::Unauthenticated => "check the token of your context: photon context show",
         Code::PermissionDenied => {
             "ask an operator with the admin role, or use another context: photon context use NAME"
+        }
+        Code::Unavailable if error.is::<GuestSilent>() => {
+            "if the guest is still booting, give it more time with --wait; see its console: photon vm logs INSTANCE"
         }
         Code::Unavailable => "see which process is not ready and why: photon status",
         Code::DeadlineExceeded | Code::Cancelled => {

@@ -1,60 +1,28 @@
-//! `photon diff`, `apply` and `export`: a project as one TOML file.
-//!
-//! [`parse`] turns a file into resources, and [`read`] and [`state`] do the same for a project. [`plan`] compares
-//! the two. [`check`] has the services validate the steps' [`calls`], and [`run`] makes the same calls for real.
-//! The tables in [`kinds`] relate the file's keys to the APIs' fields, so most new settings take one line.
-//!
-//! There is no state file: each resource's record names the file that created it.
+//! `photon diff`, `apply` and `export`: the arguments of [`photon_project_file`], and its way to other commands.
 
-mod calls;
-mod check;
-mod cloud;
-mod content;
-mod export;
-mod field;
-pub(crate) mod inventory;
-mod json;
-mod kinds;
-mod objects;
-mod parse;
-mod plan;
-mod print;
-mod read;
-mod references;
-mod report;
-mod resource;
-mod run;
-mod schema;
-mod secret_file;
-mod shorthand;
-mod state;
-mod syntax;
-mod template;
-#[cfg(test)]
-mod tests;
-mod wire;
-
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
-use photon_client::translation::shell_quote;
+use photon_project_file::{Cloud, Commands, DataPlane, Options, Project, Rollout};
+use photon_records::declarations::v1::Declaration;
 use photon_runtime::operator::NonInteractive;
-use tonic::{Code, Status};
+use plasmavmc_proto::v1::{Image, ImageSpec, images_client::ImagesClient};
 
-use self::{
-    cloud::{Cloud, has_code},
-    plan::Plan,
-    read::Depth,
-    resource::ProjectFile,
-    state::State,
-};
 use crate::{
-    context,
+    connect::{AuthChannel, FiberLb, PlasmaVmc, PrismNet},
+    context::{self, Context},
+    convention::duration,
     failure::{Misuse, ProgramExit},
-    output::{Output, line, remark},
+    image,
+    output::{Output, line},
     question::confirm,
-    selection,
+    selection::{self, lookup},
+    service::{Session, change::Wait},
+    vm::ssh,
 };
 
 const DIFFERS_EXIT_CODE: i32 = 2;
@@ -69,8 +37,9 @@ const APPLY_EXAMPLES: &str = "Examples:
   photon apply shop.toml
   photon apply shop.toml --project staging --var domain=staging.example --yes
   photon apply shop.toml --prune --allow-destroy instance.web-2
+  photon apply shop.toml --only instance.web-1 --allow-destroy instance.web-1
 
-After an interruption, run it again.";
+It changes one instance of a pool at a time. After an interruption, run it again.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -101,6 +70,12 @@ pub(crate) struct Input {
     /// Delete the resources that this file created and no longer has.
     #[arg(long)]
     prune: bool,
+    /// Make the existing resources that the file describes its own, also those of another file.
+    #[arg(long)]
+    adopt: bool,
+    /// Change only this resource and what it needs, e.g. instance.web-1. Repeatable.
+    #[arg(long, value_name = "RESOURCE")]
+    only: Vec<String>,
 }
 
 #[derive(Debug, Args)]
@@ -113,6 +88,14 @@ pub(crate) struct Apply {
     /// Only if the plan is still the one that `photon diff` showed with this ID.
     #[arg(long, value_name = "ID")]
     if_plan: Option<String>,
+    /// How long a changed instance may take to pass its pools' health checks. With 0, no health is checked.
+    #[arg(long = "health-timeout", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u32>, default_value = "10m")]
+    health_timeout_s: u32,
+    /// How long an instance's requests and connections may take to end before it is changed.
+    #[arg(long = "drain-timeout", value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds::<u32>, default_value = "30s")]
+    drain_timeout_s: u32,
     /// Skip confirmation. Required without a terminal.
     #[arg(long)]
     yes: bool,
@@ -121,6 +104,24 @@ pub(crate) struct Apply {
 fn variable(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, such as domain=example.org")?;
     Ok((name.to_owned(), value.to_owned()))
+}
+
+impl Input {
+    fn options(&self) -> Options {
+        Options { prunes: self.prune, adopts: self.adopt, only: self.only.clone() }
+    }
+}
+
+impl Apply {
+    fn rollout(&self) -> Rollout {
+        Rollout {
+            allowed_losses: self.allow_destroy.clone(),
+            expected_plan: self.if_plan.clone(),
+            is_confirmed: self.yes,
+            health_timeout: Duration::from_secs(self.health_timeout_s.into()),
+            drain_timeout: Duration::from_secs(self.drain_timeout_s.into()),
+        }
+    }
 }
 
 pub(crate) async fn dispatch(
@@ -134,143 +135,93 @@ pub(crate) async fn dispatch(
         Misuse("a file describes one project; leave out --all-projects".to_owned())
     );
     let project = selection::project().unwrap_or_default();
-    let connect = async || Cloud::connect(context::load(context)?, &project, timeout_s).await;
+    let open = async || connect(&context::load(context)?, &project, timeout_s).await;
     match command {
         Command::Diff(input) => {
-            let file = parse::read(&input.file, &input.variables)?;
-            Box::pin(diff(&file, input.prune, &connect().await?, output)).await
+            let file = photon_project_file::read(&input.file, &input.variables)?;
+            let differs =
+                Box::pin(photon_project_file::diff(&file, &input.options(), &open().await?, output)).await?;
+            ensure!(!differs, ProgramExit(DIFFERS_EXIT_CODE));
+            Ok(())
         }
         Command::Apply(args) => {
-            let file = parse::read(&args.input.file, &args.input.variables)?;
-            Box::pin(apply(&file, &args, &connect().await?, output)).await
+            let file = photon_project_file::read(&args.input.file, &args.input.variables)?;
+            let cloud = open().await?;
+            Box::pin(photon_project_file::apply(
+                &file,
+                &args.input.options(),
+                &args.rollout(),
+                &cloud,
+                output,
+            ))
+            .await
         }
-        Command::Export { schema: true, .. } => Ok(line(&format!("{:#}", schema::schema()))?),
-        Command::Export { name, .. } => Box::pin(export_project(name, &connect().await?, output)).await,
+        Command::Export { schema: true, .. } => Ok(line(&format!("{:#}", photon_project_file::schema()))?),
+        Command::Export { name, .. } => {
+            Box::pin(photon_project_file::export(name, &open().await?, output)).await
+        }
     }
 }
 
-async fn read_state(file: &ProjectFile, prunes: bool, cloud: &Cloud) -> Result<State> {
-    let unreachable = file.resources.values().filter(|resource| !cloud.has(resource.kind.service));
-    let mistakes = unreachable
-        .map(|resource| (resource.line, format!("the context has no {}", resource.kind.service.name())));
-    file.refuse(mistakes.collect())?;
-    let depth = if prunes { Depth::Complete(Some(file)) } else { Depth::Mentioned(file) };
-    let mut state = State::new(&Box::pin(read::read(cloud, depth)).await?)?;
-    secret_file::mark_lost_secrets(file, &mut state);
-    Ok(state)
+/// `project` is a name or an ID, or empty for the caller's default.
+pub(crate) async fn connect(context: &Context, project: &str, timeout_s: u64) -> Result<Cloud> {
+    let found = lookup::find(context, project, timeout_s).await;
+    let lookup::Project { id, name } = anyhow::Context::context(found, "the project cannot be used")?;
+    let commands = OtherCommands { context: context.clone(), project: id.clone(), timeout_s };
+    let project = Project { id, name, is_selected: !project.is_empty() };
+    Cloud::new(context.clone(), project, timeout_s, Box::new(commands))
 }
 
-/// Prints a plan, and returns its fingerprint.
-fn show(plan: &Plan<'_>, is_validated: bool, cloud: &Cloud, output: Output) -> Result<String> {
-    plan.ensure_no_other_owner()?;
-    for resource in plan.file.resources.values() {
-        let Some(current) = plan.state.resources.get(&resource.id) else { continue };
-        // An older site's settings are compared on its listeners.
-        let is_exempt = |key: &str| ["key", "replace-dns-records"].contains(&key) || key.starts_with("site-");
-        for key in resource.kind.fields.iter().map(|field| field.key).filter(|key| !is_exempt(key)) {
-            if !resource.values[key].is_null() && current.resource.values[key].is_null() {
-                remark(&format!(
-                    "warning: the current {key} of {} is unknown, so it is not compared",
-                    resource.id
-                ));
+struct OtherCommands {
+    context: Context,
+    project: String,
+    timeout_s: u64,
+}
+
+impl OtherCommands {
+    fn session<S>(&self, connect: fn(&Context, u64) -> Result<S>) -> Result<Session<S>> {
+        let client = connect(&self.context, self.timeout_s)?;
+        Ok(Session { client, project: self.project.clone(), output: Output::Table })
+    }
+}
+
+#[tonic::async_trait(?Send)]
+impl Commands for OtherCommands {
+    fn confirm(&self, action: &str) -> Result<()> {
+        Ok(confirm(action, false, NonInteractive::Refused)?)
+    }
+
+    async fn default_ssh_key(&self) -> Option<String> {
+        ssh::default_key(&self.session(PrismNet::from_context).ok()?.client).await
+    }
+
+    async fn fetch_image(&self, name: &str) -> Result<()> {
+        image::catalog::fetch_if_missing(name, &self.session(PlasmaVmc::from_context)?).await
+    }
+
+    async fn upload_image(
+        &self,
+        spec: ImageSpec,
+        paths: &[&Path],
+        client: ImagesClient<AuthChannel>,
+        declaration: &Declaration,
+    ) -> Result<Image> {
+        image::import::upload(spec, paths, client, Some(declaration)).await
+    }
+
+    async fn wait_until_applied(&self, plane: DataPlane, version: u64) -> Result<()> {
+        let wait = Wait { no_wait: false };
+        match plane {
+            DataPlane::Networks => {
+                self.session(PrismNet::from_context)?.wait_until_applied(version, &wait).await
+            }
+            DataPlane::Balancers => {
+                self.session(FiberLb::from_context)?.wait_until_applied(version, &wait).await
             }
         }
     }
-    let fingerprint = plan.fingerprint(&cloud.project.id);
-    line(&match output {
-        Output::Table => report::text(plan, &cloud.project.name, &fingerprint),
-        Output::Json => format!("{:#}", report::json(plan, &fingerprint, is_validated)),
-    })?;
-    Ok(fingerprint)
-}
 
-async fn diff(file: &ProjectFile, prunes: bool, cloud: &Cloud, output: Output) -> Result<()> {
-    let state = read_state(file, prunes, cloud).await?;
-    let mut plan = Plan::new(file, &state, prunes)?;
-    let is_validated = match check::check(&mut plan, cloud).await {
-        Err(error) if has_code(&error, Code::PermissionDenied) => {
-            remark(&format!(
-                "warning: the plan is not validated, because your role does not allow it: {error}"
-            ));
-            false
-        }
-        result => result.map(|()| true)?,
-    };
-    show(&plan, is_validated, cloud, output)?;
-    ensure!(plan.steps.is_empty(), ProgramExit(DIFFERS_EXIT_CODE));
-    Ok(())
-}
-
-async fn apply(file: &ProjectFile, args: &Apply, cloud: &Cloud, output: Output) -> Result<()> {
-    let prunes = args.input.prune;
-    let state = read_state(file, prunes, cloud).await?;
-    let mut plan = Plan::new(file, &state, prunes)?;
-    let unchecked_fingerprint = plan.fingerprint(&cloud.project.id);
-    check::check(&mut plan, cloud).await?;
-    let fingerprint = show(&plan, true, cloud, output)?;
-    if plan.steps.is_empty() {
-        // A certificate may still be missing.
-        return run::run(&plan, cloud).await;
+    async fn wait_until_issued(&self, certificate: &str, old_fingerprint: &str) -> Result<()> {
+        self.session(FiberLb::from_context)?.wait_until_issued(certificate, old_fingerprint).await?.1
     }
-    let conflict = || {
-        Status::aborted("the project or the file has changed since the plan was shown; nothing was changed")
-    };
-    ensure!(args.if_plan.as_ref().is_none_or(|expected| *expected == fingerprint), conflict());
-    ensure_losses_allowed(&plan, &args.allow_destroy)?;
-    confirm("This makes the changes above.", args.yes, NonInteractive::Refused)?;
-    if !args.yes {
-        let state = read_state(file, prunes, cloud).await?;
-        ensure!(
-            Plan::new(file, &state, prunes)?.fingerprint(&cloud.project.id) == unchecked_fingerprint,
-            conflict()
-        );
-    }
-    run::run(&plan, cloud).await?;
-    remark(&format!("applied {}", file.path.display()));
-    Ok(())
-}
-
-fn ensure_losses_allowed(plan: &Plan<'_>, allowed: &[String]) -> Result<(), Misuse> {
-    let destroyed =
-        plan.steps.iter().filter(|step| step.loss.is_some()).map(|step| step.resource.id.to_string());
-    let options: Vec<_> = destroyed
-        .filter(|id| !allowed.contains(id))
-        .map(|id| format!("--allow-destroy {}", shell_quote(&id)))
-        .collect();
-    if options.is_empty() {
-        return Ok(());
-    }
-    Err(Misuse(format!(
-        "the plan loses data, so nothing was changed; to accept that, add: {}",
-        options.join(" ")
-    )))
-}
-
-async fn export_project(name: Option<String>, cloud: &Cloud, output: Output) -> Result<()> {
-    let listing = read::read(cloud, Depth::Complete(None)).await?;
-    let state = State::new(&listing)?;
-    let files: BTreeSet<_> =
-        state.resources.values().map(|observed| &observed.file).filter(|file| !file.is_empty()).collect();
-    let only_file = files.first().copied().filter(|_| files.len() == 1);
-    let name = name.as_ref().or(only_file).unwrap_or(&cloud.project.name);
-    let printed = print::print(name, &export::resources(&state));
-    match output {
-        Output::Table => line(printed.text.trim_end())?,
-        Output::Json => line(&format!(
-            "{:#}",
-            serde_json::json!({ "text": printed.text, "missing_files": printed.missing_files })
-        ))?,
-    }
-    for row in inventory::undescribed(&listing) {
-        remark(&format!("warning: a project file cannot describe {} {}", row.kind, row.name));
-    }
-    for (id, observed) in state.resources.iter().filter(|(id, _)| id.kind == "instance") {
-        for key in ["image", "user-data"].into_iter().filter(|key| observed.resource.values[key].is_null()) {
-            remark(&format!("warning: the {key} of {id} is unknown"));
-        }
-    }
-    if !printed.missing_files.is_empty() {
-        remark(&format!("Put these beside the file before you use it: {}", printed.missing_files.join(", ")));
-    }
-    Ok(())
 }

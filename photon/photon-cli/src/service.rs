@@ -4,7 +4,6 @@
 //! the change ([`Session::wait_until_applied`]). API errors are rewritten in command-line terms
 //! ([`Translation`]).
 
-pub(crate) mod addresses;
 pub(crate) mod change;
 pub(crate) mod names;
 
@@ -15,6 +14,7 @@ pub(crate) use photon_client::{
     duration,
     failure::NotApplied,
     pages::collect_pages,
+    syntax::addresses,
     translation::{Translation, name_or_id},
 };
 use photon_runtime::{operator::with_progress, output::Output};

@@ -2,7 +2,6 @@
 //! Other S3 features are left to standard S3 tools.
 
 mod bucket;
-pub(crate) mod clear;
 mod disk;
 mod doctor;
 mod event;
@@ -26,7 +25,9 @@ use std::path::Path;
 use anyhow::Result;
 use clap::Subcommand;
 use lightningstor_client::S3Error;
-pub(crate) use photon_client::storage::{Progress, open, progress, secrets, upload, without_byte_order_mark};
+pub(crate) use photon_client::storage::{
+    Progress, clear, open, progress, secrets, upload, without_byte_order_mark,
+};
 use photon_runtime::{operator::Misuse, output::Output, read_text};
 
 use crate::{connect::LightningStor, selection};

@@ -23,11 +23,11 @@ pub(crate) mod operation;
 mod orphan;
 pub(crate) mod parse;
 mod power;
+mod rebuild;
 mod screen;
 mod snapshot;
 pub(crate) mod ssh;
 mod template;
-pub(crate) mod text_file;
 pub(crate) mod transfer;
 pub(crate) mod usage;
 mod volume;
@@ -36,6 +36,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
+pub(crate) use photon_client::syntax::text_file;
 use photon_client::{
     reporter::Reporter,
     vm::{Compute, errors},
@@ -109,7 +110,8 @@ const VOLUME_EXAMPLES: &str = "Examples:
 const KEY_EXAMPLES: &str = "Examples:
   photon vm key import
   photon vm key import bob.pub --name bob
-  photon vm key list
+  photon vm key attach bob web
+  photon vm key detach bob web
   photon vm key delete bob";
 
 const GROUP_EXAMPLES: &str = "Examples:
@@ -168,6 +170,9 @@ enum VmCommand {
     /// Change the name, description, tags, hardware, CDs, disk I/O limits, start order or protection of an instance.
     #[command(mut_args = defaults::of_update)]
     Update(instance::Update),
+    /// Give an instance a new boot disk. Its ID, addresses, volumes and settings stay, and its snapshots go.
+    #[command(after_help = rebuild::EXAMPLES)]
+    Rebuild(rebuild::Rebuild),
     /// Delete an instance, its snapshots, and the disks and ports created for it. Asks for confirmation on a
     /// terminal.
     Delete(instance::Delete),
@@ -213,7 +218,7 @@ enum VmCommand {
     /// Attach and detach an instance's networks.
     #[command(subcommand, after_help = network::EXAMPLES)]
     Network(network::NetworkCommand),
-    /// Manage SSH public keys for new instances.
+    /// Manage SSH public keys, and which instances accept them.
     #[command(subcommand, after_help = KEY_EXAMPLES)]
     Key(key::KeyCommand),
     /// Manage placement groups (affinity and anti-affinity).
@@ -272,6 +277,7 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
         VmCommand::Move(args) => migration::run(args, &session).await,
         VmCommand::Resize(args) => instance::resize(args, &session).await,
         VmCommand::Update(args) => instance::update(args, &session).await,
+        VmCommand::Rebuild(args) => Box::pin(rebuild::run(args, &session)).await,
         VmCommand::Delete(args) => instance::delete(args, &session).await,
         VmCommand::Logs(args) => console::log(args, &session).await,
         VmCommand::Console { instance } => console::open(&instance, &session).await,

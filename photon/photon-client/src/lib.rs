@@ -16,6 +16,7 @@ pub mod reporter;
 pub mod session;
 pub mod size;
 pub mod storage;
+pub mod syntax;
 pub mod timestamp;
 pub mod translation;
 pub mod vm;

@@ -1,15 +1,20 @@
 //! S3 clients, uploads and disks.
 
+pub mod clear;
+pub mod content_type;
 pub mod disks;
+pub mod policy;
 pub mod progress;
 pub mod upload;
 
 use std::{env, fs, path::Path};
 
 use lightningstor_client::{Account, S3, Trusted};
+use lightningstor_proto::v1::{CreateSessionRequest, Session};
+use tonic::Status;
 
 pub use self::progress::Progress;
-use crate::failure::Misuse;
+use crate::{connect::LightningStor, failure::Misuse};
 
 /// The environment variables that AWS tools also read.
 const SECRET_KEY_ENV: &str = "AWS_SECRET_ACCESS_KEY";
@@ -47,4 +52,22 @@ pub fn without_byte_order_mark(text: &str) -> &str {
 
 fn non_empty_env(variable: &str) -> Option<String> {
     env::var(variable).ok().filter(|value| !value.is_empty())
+}
+
+/// Returns temporary S3 credentials for the client's project.
+pub async fn create_session(client: &LightningStor, is_read_only: bool) -> Result<Account, Status> {
+    let request = CreateSessionRequest { project: client.project.clone(), is_read_only, lifetime_s: 0 };
+    let response = client.sessions().create_session(client.request(request)).await?;
+    let Session { endpoint, region, access_key, secret_key, session_token, .. } = response.into_inner();
+    let endpoint = client.reachable_s3_endpoint(endpoint);
+    Ok(Account { endpoint, region, access_key, secret_key, session_token: Some(session_token) })
+}
+
+/// Names a key as its project file does, such as `orders of instance web-1 in file shop`. Empty for other keys.
+pub fn key_origin(key: &lightningstor_proto::v1::AccessKey) -> String {
+    match (key.file.as_str(), key.instance.as_str()) {
+        ("", _) => key.name.clone(),
+        (file, "") => format!("{} in file {file}", key.name),
+        (file, instance) => format!("{} of instance {instance} in file {file}", key.name),
+    }
 }

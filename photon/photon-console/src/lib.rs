@@ -19,6 +19,7 @@ mod guard;
 mod images;
 mod listener;
 mod login;
+mod project_files;
 mod proxy;
 mod s3;
 mod session;
@@ -111,6 +112,7 @@ fn router(app: App) -> Router {
         .route("/downloads", post(s3::create_download))
         .route("/downloads/{code}", get(s3::download))
         .route("/images", post(images::upload))
+        .route("/project-files", post(project_files::list))
         .route("/terminal", get(terminal::open))
         .route_layer(middleware::from_fn(guard::same_origin))
         .fallback(get(assets::serve))

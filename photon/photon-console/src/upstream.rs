@@ -146,7 +146,7 @@ impl Upstream {
         Ok(response.map(Body::new))
     }
 
-    /// Opens a new gRPC connection for one client-streaming call.
+    /// Opens a new gRPC connection for one streaming call.
     pub(crate) async fn channel(
         &self,
         caller: &Caller,

@@ -29,6 +29,7 @@ import { search } from "./pages/search.js";
 import { objectStorage } from "./pages/storage.js";
 import { users } from "./pages/users.js";
 import { Dialog } from "./ui/dialog.js";
+import { fileBanner, fileOf, useProjectFiles } from "./ui/files.js";
 import { useLive } from "./ui/live.js";
 import { taskList } from "./ui/tasks.js";
 import { heading, icon, link, tabBar } from "./ui/widgets.js";
@@ -147,6 +148,7 @@ const missingRole = () => html`<div class="banner warn" role="alert">
 
 /** @type {(props: {id: string}) => Content} */
 function SectionPage({ id }) {
+  useProjectFiles();
   const [crash] = useErrorBoundary(reportError);
   if (crash) return html`<p class="banner bad" role="alert">This page failed: ${crash.message}</p>`;
   const { title, tabs, details = {} } = SECTIONS[id];
@@ -154,7 +156,7 @@ function SectionPage({ id }) {
   if (state.user?.memberships && !membershipOf(state.project) && id !== "account") return missingRole();
   if ((parameters.project ?? "") !== state.project) return foreignProject(parameters.project);
   if (Object.hasOwn(details, page)) {
-    return html`<div>${link(`← ${title}`, id)}</div><${details[page]} id=${parameters.id} prefix=${parameters.prefix} />`;
+    return html`<div>${link(`← ${title}`, id)}</div>${fileBanner(fileOf(parameters.id))}<${details[page]} id=${parameters.id} prefix=${parameters.prefix} />`;
   }
   const visible = Object.keys(tabs).filter((name) => isAmong(tabs[name][2]));
   const current = visible.includes(page) ? page : visible[0];

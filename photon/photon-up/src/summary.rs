@@ -13,7 +13,7 @@ use crate::{deployment::Deployment, layout::Layout, readiness};
 /// LightningSTOR's warnings that a join or a new directory can cause.
 const DISK_WARNINGS: [&str; 2] = ["storage-copies", "disk-unused"];
 
-/// Prints the endpoints and example commands. `stop_hint` explains how to stop the cloud.
+/// Prints the endpoints and the next steps. `stop_hint` explains how to stop the cloud.
 pub(crate) fn show(deployment: &Deployment, elapsed: Duration, stop_hint: &str) -> io::Result<()> {
     let photon = relative_to_cwd(&deployment.binaries.cli_command());
     let mut summary = render_summary(&deployment.layout, &photon, elapsed, stop_hint);
@@ -36,9 +36,9 @@ pub(crate) fn show(deployment: &Deployment, elapsed: Duration, stop_hint: &str) 
 fn render_summary(layout: &Layout, photon: &Path, elapsed: Duration, stop_hint: &str) -> String {
     let mut lines = vec![format!("PhotonCloud is up after {:.1} s", elapsed.as_secs_f64()), String::new()];
     lines.extend(align_columns(&endpoints(layout)));
-    let commands = example_commands(layout, &photon.display().to_string());
+    let commands = next_steps(layout, &photon.display().to_string());
     if !commands.is_empty() {
-        lines.extend([String::new(), "Try:".to_owned()]);
+        lines.extend([String::new(), "Next steps, in any order:".to_owned()]);
         lines.extend(commands.into_iter().map(|command| format!("  {command}")));
     }
     let notes: Vec<_> = unavailable_features(layout).collect();
@@ -100,42 +100,22 @@ fn configured_endpoint(layout: &Layout, process: &str, api: &str) -> Option<Stri
     })
 }
 
-/// Returns example commands, in the order in which to run them.
-fn example_commands(layout: &Layout, photon: &str) -> Vec<String> {
+/// Returns commands that work in any order.
+fn next_steps(layout: &Layout, photon: &str) -> Vec<String> {
     if layout.agent.is_some() {
         // A worker has no operator credentials.
         return Vec::new();
     }
-    let mut lines = vec![format!("{photon} console"), format!("{photon} dns zone create example.org")];
-    lines.push(format!("{photon} dns record create example.org www A 192.0.2.1"));
-    if let Some(dns) = layout.dns {
-        lines.push(format!("dig @127.0.0.1 -p {} www.example.org", dns.dns_port));
+    let mut lines = vec![format!("{photon} console")];
+    if layout.hosts.iter().any(|host| host.has_machine) {
+        lines.push(format!("{photon} vm launch debian:13 web && {photon} vm ssh web"));
+    } else {
+        lines.push(format!("{photon} dns zone create example.org"));
     }
     if !layout.storage.is_empty() {
         lines.push(format!("(umask 077; mkdir -p ~/.aws; {photon} storage key create >> ~/.aws/config)"));
-        lines.push("aws --profile photon s3 mb s3://first-bucket".to_owned());
     }
-    if !layout.balancers.is_empty() {
-        lines.push("python3 -m http.server 8000 --bind 127.0.0.1 --directory \"$(mktemp -d)\" &".to_owned());
-        lines.push(format!("{photon} lb create web --listen 8080 --member 127.0.0.1:8000"));
-        lines.push("curl http://127.0.0.1:8080/".to_owned());
-    }
-    if !layout.nets.is_empty() {
-        lines.push(format!("{photon} net create office --subnet 10.0.0.0/24"));
-    }
-    if layout.nets.iter().any(|net| net.has_machine) {
-        lines.push("ip netns add web".to_owned());
-        lines.push(format!("{photon} net plug --new office --namespace web"));
-        lines.push("ip netns exec web ping -c 1 10.0.0.1".to_owned());
-    }
-    if layout.machine.is_some() {
-        lines.push(format!("{photon} token create --join --voter"));
-    }
-    if layout.hosts.iter().any(|host| host.has_machine) {
-        lines.push(format!("{photon} image import debian-13-genericcloud-amd64.qcow2 --name debian"));
-        lines.push(format!("{photon} vm launch debian first --network office"));
-        lines.push(format!("{photon} vm console first"));
-    }
+    lines.push(format!("{photon} export > cloud.toml && {photon} apply cloud.toml --adopt"));
     lines
 }
 
@@ -188,10 +168,9 @@ mod tests {
             "https://127.0.0.1:7201",
             "http://127.0.0.1:9000",
             "http://127.0.0.1:7280",
-            "dig @127.0.0.1 -p 5300",
+            "127.0.0.1:5300",
             "https://127.0.0.1:7203",
             "http://127.0.0.1:9876",
-            "curl http://127.0.0.1:8080/",
             "https://127.0.0.1:7204",
             "http://127.0.0.1:9696",
             "https://127.0.0.1:7205",
@@ -202,23 +181,19 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part} is missing in\n{text}");
         }
-        assert_eq!(text.lines().filter(|line| line.starts_with("  ")).count(), 10);
+        assert_eq!(text.lines().filter(|line| line.starts_with("  ")).count(), 4);
     }
 
     #[test]
     fn examples_match_node_capabilities() {
         let without_qemu = summary(true, false);
         let with_qemu = summary(true, true);
-        assert!(without_qemu.contains("net plug") && without_qemu.contains("apt-get install qemu"));
-        assert!(with_qemu.contains("vm console first") && !with_qemu.contains("do not run"));
+        assert!(!without_qemu.contains("vm launch") && without_qemu.contains("apt-get install qemu"));
+        assert!(with_qemu.contains("vm ssh web") && !with_qemu.contains("do not run"));
     }
 
     #[test]
-    fn examples_publish_no_files_and_keep_the_key_private() {
-        let paths = Paths { data: "/cloud".into(), configs: "/cloud/config".into() };
-        let commands = example_commands(&plan::layout(&paths, 1, true, true), "photon");
-        let find_command = |word| commands.iter().find(|command| command.contains(word)).unwrap();
-        assert!(find_command("http.server").contains("--bind 127.0.0.1 --directory \"$(mktemp -d)\""));
-        assert!(find_command("key create").starts_with("(umask 077; mkdir -p ~/.aws; "));
+    fn next_steps_keep_the_key_private() {
+        assert!(summary(true, true).contains("(umask 077; mkdir -p ~/.aws; photon storage key create"));
     }
 }

@@ -328,9 +328,11 @@ fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('%', "%%"))
 }
 
-/// Returns the contents of `photon.target`.
+/// Returns the contents of `photon.target`. With default dependencies, the host's boot would not complete while
+/// services keep restarting, as they do without the node's address.
 pub(crate) fn target() -> &'static str {
-    "[Unit]\nDescription=PhotonCloud, as `photon up --install` has set it up\n\n[Install]\nWantedBy=multi-user.target\n"
+    "[Unit]\nDescription=PhotonCloud, as `photon up --install` has set it up\nDefaultDependencies=no\n\
+     Conflicts=shutdown.target\nBefore=shutdown.target\n\n[Install]\nWantedBy=multi-user.target\n"
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Stored record types. Their field names must stay readable forever.
 
 mod nodes;
+mod rebuilds;
 mod replicas;
 
 use std::{
@@ -18,6 +19,7 @@ pub use self::nodes::{
     CordonRecord, DeletionRecord, GuestRecord, GuestState, HostRecord, NodeRecord, OrphansRecord, PoolRecord,
     ReservedRecord,
 };
+pub use self::rebuilds::RebuildRecord;
 pub use self::replicas::{HandoverRecord, RestoreProgress, SnapshotCopy};
 use crate::{
     backups::{BackupDisk, BackupSchedule},
@@ -118,6 +120,9 @@ pub struct InstanceRecord {
     /// The latest switch to the replicas because of a failed drive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handover: Option<HandoverRecord>,
+    /// The new boot disk that the node has yet to create.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rebuild: Option<Box<RebuildRecord>>,
 }
 
 impl InstanceRecord {
@@ -139,6 +144,16 @@ impl InstanceRecord {
     /// Returns all interfaces that hold a port, including those that are being detached.
     pub fn all_nics(&self) -> impl Iterator<Item = &NicRecord> {
         self.nics.iter().chain(&self.detaching_nics)
+    }
+
+    /// Returns the volume that the instance boots from, if it is deleted with the instance.
+    pub fn own_boot_disk(&self) -> Option<Uuid> {
+        self.visible_disks().next().filter(|disk| disk.ends_with_instance).map(|disk| disk.volume)
+    }
+
+    /// Whether the guest may write to a volume that outlives the instance.
+    pub fn has_lasting_volumes(&self) -> bool {
+        !self.detaching.is_empty() || self.disks.iter().any(|disk| !disk.ends_with_instance)
     }
 
     /// Returns all disks except the firmware volume.
@@ -185,7 +200,7 @@ pub struct FirstBootRecord {
     /// Base64-encoded.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub user_data: String,
-    /// The instance ID that cloud-init knows, if the disks come from an earlier instance with this name.
+    /// The instance ID that cloud-init knows, after a rebuild or if the disks come from an earlier instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cloud_init_id: Option<Uuid>,
     /// Whether the disks are a copy of another instance's, whose first boot cloud-init must not repeat.
@@ -300,6 +315,9 @@ pub struct SnapshotRecord {
     /// Whether the snapshot exists only for a backup or export. The node deletes it afterwards.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_temporary: bool,
+    /// The SSH keys that the snapshot's disks authorize. `None`: those that the instance has now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<BTreeMap<String, String>>,
 }
 
 /// A snapshot's lifecycle state.

@@ -20,6 +20,7 @@ mod groups;
 mod guests;
 mod images;
 mod imports;
+mod instance_keys;
 mod instance_lists;
 mod instances;
 mod interfaces;

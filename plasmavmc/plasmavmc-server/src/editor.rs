@@ -16,6 +16,7 @@ mod hardware;
 mod host_names;
 mod images;
 mod imports;
+mod instance_keys;
 mod instances;
 mod interfaces;
 mod key_pairs;
@@ -26,6 +27,7 @@ mod pools;
 mod power;
 mod projects;
 mod read;
+mod rebuilds;
 mod reclaims;
 mod recovery;
 mod removal;
@@ -65,6 +67,7 @@ pub(crate) use self::{
     host_names::LaunchPlan,
     images::{CreateImage, DeleteImage},
     imports::ImportVolume,
+    instance_keys::SetInstanceKeys,
     instances::{CreateInstance, Created, UpdateInstance},
     interfaces::{AttachInterface, DetachInterface, ForgetInterface},
     key_pairs::{CreateKeyPair, DeleteKeyPair},
@@ -73,6 +76,7 @@ pub(crate) use self::{
     orphans::{AdoptVolume, DiscardVolume},
     power::{PowerAction, SetPower},
     projects::{CloseProject, LimitProject},
+    rebuilds::{FinishRebuild, RebuildInstance},
     reclaims::ReclaimDisks,
     recovery::{EndLease, RecoverInstance, Recovery, SyncLeaseMode},
     removal::{DeleteInstance, PurgeInstance},

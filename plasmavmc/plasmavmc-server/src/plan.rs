@@ -124,6 +124,7 @@ impl Instance {
             .values()
             .filter_map(|volume| volume.image)
             .chain(entry.record.image)
+            .chain(entry.record.rebuild.as_ref().map(|rebuild| rebuild.image))
             .chain(entry.record.cd_images());
         let image = |id: Uuid| Some((id, Arc::clone(desired.images.get(id)?)));
         let images = images.filter_map(image).collect();

@@ -56,7 +56,7 @@ pub(crate) use self::{
     ports::{CreatePort, DeletePort, PlugPort, UpdatePort},
     projects::{CloseProject, LimitProject},
     routers::{CreateRouter, DeleteRouter, UpdateRouter},
-    rules::{AddRules, DeleteRule},
+    rules::{AddRules, DeleteRule, DescribeRule},
     subnets::{CreateSubnet, DeleteSubnet, UpdateSubnet},
 };
 use crate::{

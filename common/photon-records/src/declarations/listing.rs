@@ -23,14 +23,32 @@ pub trait Lister: Send + Sync + 'static {
 /// A project's resources in one service.
 #[derive(Debug)]
 pub struct Listing {
-    may_write: bool,
-    resources: Vec<Resource>,
+    pub(super) may_write: bool,
+    pub(super) resources: Vec<Resource>,
+    /// The place of each resource's mark.
+    pub(super) places: Vec<MarkPlace>,
 }
+
+#[derive(Debug)]
+pub(super) struct MarkPlace {
+    pub(super) key: String,
+    pub(super) part: String,
+    pub(super) bytes_max: usize,
+}
+
+/// The extension of a request that needs all resources.
+#[derive(Clone)]
+pub(super) struct Complete;
 
 impl Listing {
     /// Only a caller that may change the project gets notes and digests, which allow guessing a weak secret.
     pub fn new(may_write: bool) -> Self {
-        Self { may_write, resources: Vec::new() }
+        Self { may_write, resources: Vec::new(), places: Vec::new() }
+    }
+
+    /// Whether a request needs also the numerous resources that are otherwise listed only if they are declared.
+    pub fn needs_undeclared(request: &Request<ListResourcesRequest>) -> bool {
+        request.extensions().get::<Complete>().is_some()
     }
 
     /// Adds all resources of a kind whose keys are `PREFIX/PROJECT/ID`.
@@ -67,6 +85,9 @@ impl Listing {
             declaration: marks::read(record)?.remove(part).map(Mark::into_declaration),
             digests: BTreeMap::new(),
         });
+        let place =
+            MarkPlace { key: record.key.clone(), part: part.to_owned(), bytes_max: kind.mark_bytes_max };
+        self.places.push(place);
         Ok(&mut self.resources[index])
     }
 

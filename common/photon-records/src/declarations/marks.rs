@@ -58,6 +58,11 @@ impl Mark {
         self.file == other.file && self.name == other.name
     }
 
+    /// Adds the note `outdated:FIELD`, because something other than the file has changed a write-only field.
+    pub fn outdate(&mut self, field: &str) {
+        self.notes.insert(format!("outdated:{field}"), String::new());
+    }
+
     /// Returns `None` for a declaration that only has a precondition.
     pub(super) fn validate(declaration: Declaration, bytes_max: usize) -> Result<Option<Self>, Status> {
         let Declaration { file, name, notes, .. } = declaration;

@@ -29,8 +29,10 @@ use super::{
     reads::READS,
     scope::Scope,
     store::DeclaringStore,
+    transfers,
     v1::{
         CheckCallRequest, CheckCallResponse, Declaration, ListResourcesRequest, ListResourcesResponse,
+        SetDeclarationsRequest, SetDeclarationsResponse,
         declarations_server::{Declarations, DeclarationsServer},
     },
 };
@@ -142,6 +144,14 @@ impl Declarations for Api {
     ) -> Result<Response<Self::ListResourcesStream>, Status> {
         let listing = self.lister.list_resources(request).await?;
         Ok(Response::new(stream::iter(listing.into_responses()).map(Ok).boxed()))
+    }
+
+    async fn set_declarations(
+        &self,
+        request: Request<SetDeclarationsRequest>,
+    ) -> Result<Response<SetDeclarationsResponse>, Status> {
+        transfers::set_declarations(&*self.lister, &self.store, request).await?;
+        Ok(Response::new(SetDeclarationsResponse {}))
     }
 
     async fn check_calls(

@@ -34,7 +34,8 @@ const PUBLIC: &str = "\
     tls_server_name to type types user user_header user_id version versions vip_address vip_subnet volume \
     volume_id volume_type volumes webhook zone AddSecondaryRequest.key DataReservation.key \
     PolicyRule.key RecordSetChange.data SavedVersion.key BucketRequest.method BucketRequest.subresource \
-    ChangeOwnedNamesRequest.removed_names PoolSpec.remove_bucket NamespaceChange.file";
+    ChangeOwnedNamesRequest.removed_names PoolSpec.remove_bucket NamespaceChange.file \
+    SetMemberDrainRequest.drained_by DeclarationChange.expected_file Declaration.file";
 
 /// Besides credentials: command input, URLs, header values, file contents, error messages and login names.
 const SECRET: &str = "\
@@ -42,7 +43,8 @@ const SECRET: &str = "\
     endpoint endpoints error gaps hashedPassword htpasswd idempotency_id issuer kernel_arguments location \
     mirror new_password page_token passphrase password peerURLs prune_error public_key ready_text \
     redirect_prefix redirect_url roots secret secret_key signing_secret state text ticket token url \
-    url_path value words zone_file AddChannelRequest.user LogInRequest.user BucketRequest.headers";
+    url_path value words zone_file AddChannelRequest.user LogInRequest.user BucketRequest.headers \
+    Declaration.notes";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Class {

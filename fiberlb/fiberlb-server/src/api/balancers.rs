@@ -125,6 +125,7 @@ fn pool_status(tree: &Tree, branch: &PoolTree, nodes: &NodeRecords) -> PoolStatu
     let PoolTree { pool, members } = branch;
     let members = members.iter().map(|member| MemberStatus {
         findings: wire::findings(tree.member_findings(branch, member, nodes)),
+        health: tree.member_health(branch, member, nodes).into(),
         member: Some(wire::member_from_entry(&pool.project, pool.id, member.clone())),
     });
     PoolStatus { members: members.collect(), pool: Some(wire::pool(pool.clone())) }

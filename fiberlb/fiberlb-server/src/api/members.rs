@@ -2,7 +2,7 @@
 
 use fiberlb_proto::v1::{
     CreateMemberRequest, DeleteMemberRequest, DeleteMemberResponse, GetMemberRequest, ListMembersRequest,
-    ListMembersResponse, Member, UpdateMemberRequest, members_server::Members,
+    ListMembersResponse, Member, SetMemberDrainRequest, UpdateMemberRequest, members_server::Members,
 };
 use metadata_store::{Record, Version};
 use photon_runtime::Action;
@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Api, Caller, Listed, ResourceRef, require_spec, wire};
 use crate::{
-    editor::{CreateMember, DeleteMember, UpdateMember, decode_member},
+    editor::{CreateMember, DeleteMember, SetMemberDrain, UpdateMember, decode_member},
     metadata::{
         keys::{self, Kind},
         records::PoolRecord,
@@ -60,6 +60,20 @@ impl Members for Api {
         let spec = require_spec(spec)?;
         let (slot, ..) = self.editor.member(&project, pool, &member).await?;
         let change = UpdateMember { slot, spec: &spec, expected: Version(expected_version) };
+        let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
+        Ok(Response::new(wire::member(&project, &change.slot, version, record)))
+    }
+
+    async fn set_member_drain(
+        &self,
+        request: Request<SetMemberDrainRequest>,
+    ) -> Result<Response<Member>, Status> {
+        let caller = Caller::admit(&request, Action::Write)?;
+        let SetMemberDrainRequest { project, pool, member, drained_by, expected_version } =
+            request.into_inner();
+        let ResourceRef { project, id: pool } = self.find(&caller, &project, Kind::Pool, &pool).await?;
+        let (slot, ..) = self.editor.member(&project, pool, &member).await?;
+        let change = SetMemberDrain { slot, drained_by: &drained_by, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::member(&project, &change.slot, version, record)))
     }

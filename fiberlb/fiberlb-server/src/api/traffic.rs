@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use fiberlb_balance::stats::percentile_us;
 use fiberlb_proto::v1::{
-    GetAccessLogRequest, GetAccessLogResponse, GetMemberStatsRequest, GetMemberStatsResponse,
-    GetNodeTrafficRequest, GetNodeTrafficResponse, MemberCounters, MemberStats,
-    traffic_client::TrafficClient, traffic_server::Traffic,
+    CheckMemberRequest, CheckMemberResponse, GetAccessLogRequest, GetAccessLogResponse,
+    GetMemberStatsRequest, GetMemberStatsResponse, GetNodeTrafficRequest, GetNodeTrafficResponse,
+    MemberCounters, MemberStats, traffic_client::TrafficClient, traffic_server::Traffic,
 };
-use futures::future::join_all;
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use photon_runtime::{Action, Context, Resource};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
@@ -61,6 +61,29 @@ impl TrafficApi {
             }
         }
         Ok(merged)
+    }
+
+    /// Returns the first pass on any node, or else a failure.
+    async fn check_on_nodes(
+        &self,
+        request: &GetNodeTrafficRequest,
+        time_limit: Duration,
+    ) -> Result<CheckMemberResponse, Status> {
+        let nodes = self.api.nodes.living().await.map_err(EditError::from)?;
+        let mut queries: FuturesUnordered<_> = nodes
+            .iter()
+            .map(|(name, node)| timeout(time_limit, self.query(name, &node.api_url, request.clone())))
+            .collect();
+        let mut failure =
+            CheckMemberResponse { has_passed: false, reason: "no node has answered".to_owned() };
+        while let Some(outcome) = queries.next().await {
+            match outcome.ok().and_then(Result::ok).and_then(|response| response.check) {
+                Some(check) if check.has_passed => return Ok(check),
+                Some(check) => failure = check,
+                None => {}
+            }
+        }
+        Ok(failure)
     }
 
     async fn query(
@@ -148,6 +171,28 @@ impl Traffic for TrafficApi {
         Ok(Response::new(GetMemberStatsResponse { members, warnings: merged.warnings }))
     }
 
+    async fn check_member(
+        &self,
+        request: Request<CheckMemberRequest>,
+    ) -> Result<Response<CheckMemberResponse>, Status> {
+        let caller = Caller::admit(&request, Action::Read)?;
+        let CheckMemberRequest { project, pool, member } = request.into_inner();
+        let ResourceRef { project, id } = self.api.find(&caller, &project, Kind::Pool, &pool).await?;
+        let pool = self.api.editor.object::<PoolRecord>(Kind::Pool, &project, id).await?.record;
+        let (_, _, member) = self.api.editor.member(&project, id, &member).await?;
+        if let Some(reason) = member.broken_reason() {
+            return Ok(Response::new(CheckMemberResponse { has_passed: false, reason }));
+        }
+        let query = GetNodeTrafficRequest {
+            pool_id: id.to_string(),
+            checked_member_id: member.id.to_string(),
+            ..Default::default()
+        };
+        let check_time =
+            Duration::from_millis(pool.enabled_monitor().map_or(0, |monitor| monitor.timeout_ms));
+        Box::pin(self.check_on_nodes(&query, NODE_TIMEOUT + check_time)).await.map(Response::new)
+    }
+
     async fn get_node_traffic(
         &self,
         request: Request<GetNodeTrafficRequest>,
@@ -161,7 +206,7 @@ impl Traffic for TrafficApi {
     }
 }
 
-/// TrafficTotals one member's counters from at least one node.
+/// Sums one member's counters from at least one node.
 fn total(nodes: &[&MemberCounters]) -> MemberStats {
     let sum = |counter: fn(&MemberCounters) -> u64| nodes.iter().copied().map(counter).sum::<u64>();
     let bucket = |index: usize| nodes.iter().filter_map(|node| node.latency_counts.get(index)).sum();

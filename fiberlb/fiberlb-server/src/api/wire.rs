@@ -258,6 +258,7 @@ pub(super) fn member(project: &str, slot: &MemberKey, version: Version, record: 
         subnet_id: record.guest.map(|guest| guest.subnet).map(String::from).unwrap_or_default(),
         port_id: record.guest.and_then(|guest| guest.port).map(String::from).unwrap_or_default(),
         group_id: record.guest.and_then(|guest| guest.group).map(String::from).unwrap_or_default(),
+        drained_by: record.drained_by,
         name: record.name,
         protocol_port: address.port().into(),
         host: record.host.unwrap_or_default(),

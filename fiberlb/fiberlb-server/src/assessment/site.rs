@@ -120,7 +120,10 @@ impl ServedPool<'_> {
 
     /// The members that are neither disabled nor draining.
     pub(super) fn members(&self) -> impl Iterator<Item = (&SocketAddr, &MemberRecord)> {
-        self.source.members.iter().filter(|(_, member)| member.is_enabled && member.weight > 0)
+        let members = &self.source.members;
+        members.iter().filter(|(_, member)| {
+            member.is_enabled && member.weight > 0 && !member.is_held_back(members.values())
+        })
     }
 }
 

@@ -26,7 +26,7 @@ const RESPONSE_BUFFER_BYTES: usize = 4 << 10;
 
 /// Checks a member. The error message stays the same while the failure does. Returns `None` if the check was
 /// inconclusive because this node ran out of a resource.
-pub(super) async fn check(target: &Target, check: &Check) -> Option<Result<(), String>> {
+pub(crate) async fn check(target: &Target, check: &Check) -> Option<Result<(), String>> {
     let address = target.check_address;
     // A separate monitor address is a different server, so the member's TLS settings do not apply.
     let tls = target.tls.as_deref().filter(|_| address == target.address);

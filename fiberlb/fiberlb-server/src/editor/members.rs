@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use fiberlb_proto::v1::MemberSpec;
 use metadata_store::Version;
+use photon_records::validation::validate_text;
 use uuid::Uuid;
 
 use super::{
@@ -64,6 +65,30 @@ impl Change for UpdateMember<'_> {
         transaction.restrict_monitor(address, &previous, &mut record).await?;
         transaction.ensure_monitor_allowed(self.spec, &record, transaction.privileges).await?;
         let record = MemberRecord { stamp, ..record };
+        let key = keys::member(transaction.project, self.slot.pool, self.slot.address);
+        transaction.records.replace(key, version, &record)?;
+        Ok(record)
+    }
+}
+
+/// Drains a member for a deployment, or ends that.
+#[derive(Debug)]
+pub(crate) struct SetMemberDrain<'a> {
+    pub(crate) slot: MemberKey,
+    pub(crate) drained_by: &'a str,
+    pub(crate) expected: Version,
+}
+
+impl Change for SetMemberDrain<'_> {
+    type Output = MemberRecord;
+
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        if !self.drained_by.is_empty() {
+            Box::pin(transaction.editor.release_gate.require("draining a member for a deployment")).await?;
+        }
+        let (version, mut record) = read_member(transaction, &self.slot, self.expected).await?;
+        record.drained_by = validate_text("drained_by", self.drained_by)?;
+        record.stamp = transaction.restamp(&record.stamp);
         let key = keys::member(transaction.project, self.slot.pool, self.slot.address);
         transaction.records.replace(key, version, &record)?;
         Ok(record)

@@ -295,12 +295,21 @@ pub(crate) struct MemberRecord {
     /// True if a non-operator added the member. It is then excluded while another project holds its address.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_restricted: bool,
+    /// The project file whose deployment has drained the member, or empty.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) drained_by: String,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Annotations::is_empty")]
     pub(crate) notes: Annotations,
 }
 
 impl MemberRecord {
+    /// Whether a deployment keeps requests from the member. It never does from a pool's last usable members.
+    pub(crate) fn is_held_back<'a>(&self, mut pool: impl Iterator<Item = &'a Self>) -> bool {
+        !self.drained_by.is_empty()
+            && pool.any(|other| other.is_enabled && other.weight > 0 && other.drained_by.is_empty())
+    }
+
     /// Returns the health check address of the member at `address`.
     pub(crate) fn check_address(&self, address: SocketAddr) -> SocketAddr {
         let ip = self.monitor_address.unwrap_or_else(|| address.ip());

@@ -79,6 +79,7 @@ pub(crate) fn member() -> MemberRecord {
         guest: None,
         origin: None,
         is_restricted: false,
+        drained_by: String::new(),
         id: Uuid::now_v7(),
         name: String::new(),
         weight: 1,

@@ -21,6 +21,9 @@ use crate::{
     tls::{MemberTls, PoolTls},
 };
 
+/// The time for a member of a pool without a health check to accept a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
 impl Plan {
     /// Builds a pool, or reuses the current one if nothing has changed. `None` without an enabled load balancer.
     pub(super) fn build_pool(&self, id: Uuid, source: &Arc<DesiredPool>) -> Option<Arc<Pool>> {
@@ -81,7 +84,12 @@ impl Plan {
                 member: existing.cloned().unwrap_or_else(|| Arc::new(Member::new(id, target))),
                 weight: member.weight,
                 is_backup: member.is_backup,
-                is_enabled: member.is_enabled && record.is_enabled && block.is_none(),
+                // Unlike a weight of 0, this also moves the clients that persistence ties to the member, and
+                // discards the results of checks from before the deployment.
+                is_enabled: member.is_enabled
+                    && record.is_enabled
+                    && block.is_none()
+                    && !member.is_held_back(source.members.values()),
             }
         });
         let members = Arc::new(fiberlb_balance::Pool::new(balancing_rules(record), slots));
@@ -106,6 +114,21 @@ impl Plan {
             blocked,
             tenant,
         }))
+    }
+}
+
+impl Pool {
+    /// Returns the target of a member and the check for it, or why it cannot be checked. `None`: nothing can fail.
+    pub(crate) fn check_of(&self, member: Uuid) -> Result<Option<(Target, Check)>, String> {
+        if let Some(reason) = self.blocked.get(&member.as_u128()) {
+            return Err(reason.clone());
+        }
+        let member = self.members.member(member.as_u128()).ok_or("the node does not know the member yet")?;
+        let is_udp =
+            self.source.record.as_ref().is_some_and(|record| record.protocol == records::PoolProtocol::Udp);
+        let connection = Check { timeout: CONNECT_TIMEOUT, transport: CheckTransport::Tcp, request: None };
+        let check = self.check.clone().or_else(|| (!is_udp).then_some(connection));
+        Ok(check.map(|check| (member.target.clone(), check)))
     }
 }
 

@@ -81,6 +81,7 @@ pub(crate) fn new_member() -> MemberRecord {
         origin: None,
         host: None,
         is_restricted: false,
+        drained_by: String::new(),
         stamp: Stamp::default(),
         notes: Annotations::default(),
     }

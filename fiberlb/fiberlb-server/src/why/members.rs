@@ -155,7 +155,9 @@ fn check_members(site: &Site<'_>, backends: &[Backend<'_>]) -> Step {
             FixKind::StopDraining.fix().with("pool", &pool).with("member", &address),
         );
     }
-    if backend.cause() == Some(Layer::Member) {
+    if !backend.record.drained_by.is_empty() {
+        step.message += "; apply that project file again";
+    } else if backend.cause() == Some(Layer::Member) {
         step.message += "; check the server at that address, and the pool's health check";
     }
     step

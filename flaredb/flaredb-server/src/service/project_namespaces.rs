@@ -160,7 +160,9 @@ impl ProjectNamespaces for Api {
     ) -> Result<Response<NamespaceChangeResponse>, Status> {
         let change = request.get_ref();
         let call = self.begin_project_call(&request, Action::Write, &change.project).await?;
+        let is_takeover = change.bytes_max == change.expected_bytes_max && !change.file.is_empty();
         match call.validate_change(change)? {
+            Some(Reservation::Resize) if is_takeover => Box::pin(call.take_over(change)).await?,
             Some(reservation) => drop(call.reserve(&change.name, change.bytes_max, reservation).await?),
             None => call.delete(&change.name).await?,
         }
@@ -307,6 +309,14 @@ impl ProjectCall<'_> {
         origins.files.retain(|name, _| self.region.state.namespace(name).is_some());
         origins.files.insert(name.to_owned(), file.to_owned());
         self.write_origins(&origins, budget_version).await
+    }
+
+    /// Gives an existing namespace to another file.
+    async fn take_over(&self, change: &NamespaceChange) -> Result<(), RequestError> {
+        let (_, budget_version) = self.budget_for(change.bytes_max).await?;
+        let mut origins = self.read_origins().await?.unwrap_or_default();
+        origins.files.insert(self.full_name(&change.name)?, change.file.clone());
+        self.write_origins(&origins, budget_version).await.map(drop)
     }
 
     /// Also rewrites the budget, which must be at `budget_version`.

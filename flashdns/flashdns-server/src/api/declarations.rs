@@ -31,6 +31,12 @@ const METHODS: &[(&str, &[&str])] = &[
     ("RecordSets", &["ListRecordSets", "GetRecordSet", "ChangeRecordSets"]),
 ];
 
+struct Search {
+    listing: Listing,
+    /// Whether to list the record sets that no file has declared.
+    needs_undeclared: bool,
+}
+
 impl Api {
     /// Adds declared calls and dry runs to the control API.
     pub(crate) fn serve_declarations(self: Arc<Self>, server: GrpcServer) -> GrpcServer {
@@ -40,20 +46,20 @@ impl Api {
 
     async fn add_project_zone(
         &self,
-        listing: &mut Listing,
+        search: &mut Search,
         project: &str,
         name: &ZoneName,
     ) -> Result<(), EditError> {
         match self.editor.store().get(&name.key(), Version::ABSENT).await? {
-            Some(record) => self.add_zone(listing, Some(project), &record).await,
+            Some(record) => self.add_zone(search, Some(project), &record).await,
             None => Ok(()),
         }
     }
 
-    async fn add_operator_zones(&self, listing: &mut Listing) -> Result<(), EditError> {
+    async fn add_operator_zones(&self, search: &mut Search) -> Result<(), EditError> {
         let mut zones = self.editor.store().stream_under(keys::ZONES);
         while let Some(record) = zones.try_next().await? {
-            self.add_zone(listing, None, &record).await?;
+            self.add_zone(search, None, &record).await?;
         }
         Ok(())
     }
@@ -61,7 +67,7 @@ impl Api {
     /// Adds a zone and its declared record sets, if `project` owns it.
     async fn add_zone(
         &self,
-        listing: &mut Listing,
+        search: &mut Search,
         project: Option<&str>,
         record: &Record,
     ) -> Result<(), EditError> {
@@ -70,13 +76,13 @@ impl Api {
         if owner.map(|owner| owner.project).as_deref() != project {
             return Ok(());
         }
-        listing.add(&ZONE, record)?.id.clone_from(&zone.name);
+        search.listing.add(&ZONE, record)?.id.clone_from(&zone.name);
         let mut rows = self.editor.store().stream_under(&keys::rows(zone.root));
         while let Some(row) = rows.try_next().await? {
-            if Mark::of(&row)?.is_some() {
+            if search.needs_undeclared || Mark::of(&row)?.is_some() {
                 let set: RecordSetRecord = row.decode()?;
                 let id = format!("{} {} {}", zone.name, set.name.to_ascii_lowercase(), set.rtype);
-                listing.add(&RECORD_SET, &row)?.id = id;
+                search.listing.add(&RECORD_SET, &row)?.id = id;
             }
         }
         Ok(())
@@ -88,14 +94,17 @@ impl Lister for Api {
     async fn list_resources(&self, request: Request<ListResourcesRequest>) -> Result<Listing, Status> {
         let api = self.reader(&request)?;
         let project = api.resolve(&request.get_ref().project).await?;
-        let mut listing = Listing::new(self.writer(&request, "").is_ok());
+        let mut search = Search {
+            listing: Listing::new(self.writer(&request, "").is_ok()),
+            needs_undeclared: Listing::needs_undeclared(&request),
+        };
         for name in api.editor.account(&project).await?.zones.into_keys() {
-            api.add_project_zone(&mut listing, &project, &zone_name(&name)?).await?;
+            api.add_project_zone(&mut search, &project, &zone_name(&name)?).await?;
         }
         // An operator who names no project creates zones that belong to none.
         if project == DEFAULT_PROJECT && api.editor.member_project().is_none() {
-            api.add_operator_zones(&mut listing).await?;
+            api.add_operator_zones(&mut search).await?;
         }
-        Ok(listing)
+        Ok(search.listing)
     }
 }

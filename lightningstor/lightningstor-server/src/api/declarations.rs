@@ -38,7 +38,10 @@ const KINDS: &[ResourceKind] = &[BUCKET, ACCESS_KEY, WEBHOOK];
 const METHODS: &[(&str, &[&str])] = &[
     ("BucketRequests", &["SendBucketRequest"]),
     ("Buckets", &["ListBuckets", "SetBucketQuota", "SetBucketAcls"]),
-    ("AccessKeys", &["CreateAccessKey", "CreateScopedAccessKey", "ListAccessKeys", "DeleteAccessKey"]),
+    (
+        "AccessKeys",
+        &["CreateAccessKey", "CreateScopedAccessKey", "ListAccessKeys", "UpdateAccessKey", "DeleteAccessKey"],
+    ),
     ("Protection", &["CreateAppendOnlyKey"]),
     (
         "Webhooks",

@@ -8,7 +8,7 @@ const CHANGING: &str = "acls add adopt all allow apply assign attach block captu
     close complete confirm-ds connect console copies copy cordon create defaults detach disable disconnect \
     down drain enable exec fetch forward grant hand-over import init invite issue launch limit link login \
     logout maintenance minio move name open pack passphrase pause plug private promote prune public put \
-    recover rename replace require reset-password resize restart restore resume rollback rollover run \
+    rebuild recover rename replace require reset-password resize restart restore resume rollback rollover run \
     schedule scheme screen sealing-key set ssh start stop test token unassign unblock uncordon unplug up \
     update uplink use verify versioning";
 

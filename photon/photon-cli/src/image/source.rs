@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+pub(super) use photon_client::syntax::names::url;
 use tokio::{
     fs::File,
     io::AsyncReadExt as _,
@@ -30,12 +31,6 @@ pub(crate) struct Source {
     pub(crate) bytes: Option<u64>,
     /// For a URL, the `curl` process that writes to `file`.
     download: Option<Child>,
-}
-
-/// Returns `path` as a string if it is an HTTP or HTTPS URL.
-pub(crate) fn url(path: &Path) -> Option<&str> {
-    let (scheme, _) = path.to_str()?.split_once("://")?;
-    path.to_str().filter(|_| ["http", "https"].iter().any(|known| scheme.eq_ignore_ascii_case(known)))
 }
 
 impl Source {

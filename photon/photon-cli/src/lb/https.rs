@@ -6,49 +6,18 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use clap::{Args, ValueEnum};
-use fiberlb_proto::v1::{CertificateNames, CertificateSpec, Listener, ListenerProtocol, ListenerSpec};
+use clap::Args;
+use fiberlb_proto::v1::{CertificateNames, CertificateSpec, Listener, ListenerSpec};
+pub(super) use photon_client::syntax::port::Protocol;
 
 use super::{Session, acme::ChallengeArgs, parse::Port};
 use crate::failure::Misuse;
 
-/// This port defaults to plain HTTP even if the load balancer has a certificate.
-const HTTP_PORT: u16 = 80;
 /// Extensions that mark an argument as a certificate file.
 const EXTENSIONS: [&str; 7] = ["pem", "crt", "cer", "der", "p12", "pfx", "key"];
 
-/// Listener protocol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Protocol {
-    /// Plaintext HTTP.
-    Http,
-    /// HTTP with TLS termination. Members receive plaintext.
-    Https,
-    /// TCP passthrough.
-    Tcp,
-    /// UDP datagrams.
-    Udp,
-    /// Serve the load balancer's Prometheus metrics over HTTP at /metrics.
-    Prometheus,
-}
-
-impl Protocol {
-    /// Returns the protobuf value. `None` maps to `Unspecified`, which leaves the setting unchanged.
-    pub(super) fn to_proto(choice: Option<Self>) -> i32 {
-        let protocol = match choice {
-            None => ListenerProtocol::Unspecified,
-            Some(Self::Http) => ListenerProtocol::Http,
-            Some(Self::Https) => ListenerProtocol::TerminatedHttps,
-            Some(Self::Tcp) => ListenerProtocol::Tcp,
-            Some(Self::Udp) => ListenerProtocol::Udp,
-            Some(Self::Prometheus) => ListenerProtocol::Prometheus,
-        };
-        protocol.into()
-    }
-}
-
 /// The certificate of a new load balancer.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Identity {
     /// Serve HTTPS on all ports except 80 with this certificate: an existing certificate's name, or a PEM
     /// file.
@@ -66,17 +35,6 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Uses the given certificate, or else requests an ACME certificate for `hosts`.
-    pub(crate) fn for_hosts(
-        certificate: Option<String>,
-        key: Option<PathBuf>,
-        hosts: &[String],
-        challenge: ChallengeArgs,
-    ) -> Self {
-        let acme = if certificate.is_none() { hosts.to_vec() } else { Vec::new() };
-        Self { certificate, key, acme, challenge }
-    }
-
     pub(super) fn uses_acme(&self) -> bool {
         !self.acme.is_empty()
     }
@@ -105,9 +63,7 @@ impl Identity {
         let certificate_name =
             if new_certificate.is_some() { Some(name.to_owned()) } else { self.certificate };
         for (port, listener) in ports.iter().zip(listeners) {
-            let default_protocol =
-                if has_certificate && port.number != HTTP_PORT { Protocol::Https } else { Protocol::Http };
-            let protocol = port.protocol.unwrap_or(default_protocol);
+            let protocol = port.protocol_or_default(has_certificate);
             if protocol == Protocol::Https {
                 if !has_certificate {
                     return Err(Misuse(format!(
@@ -227,14 +183,15 @@ pub(super) fn looks_like_path(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use fiberlb_proto::v1::ListenerProtocol;
+
     use super::*;
     use crate::lb::parse::port;
 
     fn listener_certificates(ports: &[&str], certificate: Option<&str>) -> Result<Vec<Option<String>>> {
         let ports: Vec<Port> = ports.iter().map(|text| port(text).unwrap()).collect();
         let mut listeners = vec![ListenerSpec::default(); ports.len()];
-        let identity =
-            Identity::for_hosts(certificate.map(str::to_owned), None, &[], ChallengeArgs::default());
+        let identity = Identity { certificate: certificate.map(str::to_owned), ..Identity::default() };
         assert!(identity.apply("web", &ports, &mut listeners)?.is_none());
         let is_https = |listener: &ListenerSpec| listener.protocol() == ListenerProtocol::TerminatedHttps;
         assert!(
@@ -262,7 +219,7 @@ mod tests {
     fn acme_certificate_is_created_with_load_balancer() {
         let acme = vec!["shop.example".to_owned()];
         let mut listeners = [ListenerSpec::default()];
-        let identity = Identity::for_hosts(None, None, &acme, ChallengeArgs::default());
+        let identity = Identity { acme: acme.clone(), ..Identity::default() };
         let certificate = identity.apply("shop", &[port("443").unwrap()], &mut listeners).unwrap().unwrap();
         assert_eq!(
             (certificate.name.as_deref(), certificate.acme.unwrap().dns_names.len()),

@@ -6,7 +6,8 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use fiberlb_proto::v1::{
     CreateMemberRequest, DeleteMemberRequest, GetMemberRequest, GetPoolRequest, ListMembersRequest, Member,
-    MemberHost, MemberHostUpdate, MemberSpec, PoolSpec, UpdateMemberRequest, UpdatePoolRequest,
+    MemberHost, MemberHostUpdate, MemberSpec, PoolSpec, SetMemberDrainRequest, UpdateMemberRequest,
+    UpdatePoolRequest,
 };
 use photon_runtime::output::remark;
 use tonic::Status;
@@ -101,6 +102,9 @@ pub(super) struct Update {
     /// Enable or disable the resource.
     #[arg(long, value_enum)]
     state: Option<State>,
+    /// End the drain that an interrupted `photon apply` has left, without checking the member.
+    #[arg(long, conflicts_with_all = ["weight", "backup", "check_at", "tls_server_name", "state"])]
+    end_deployment: bool,
     #[command(flatten)]
     write_options: WriteOptions,
 }
@@ -132,9 +136,11 @@ pub(super) async fn run(command: MemberCommand, session: &Session) -> Result<()>
             let rows: Vec<_> = list_all(&pool, session).await?.into_iter().map(MemberRow::from).collect();
             Ok(session.output.rows(&rows)?)
         }
+        MemberCommand::Update(args) if args.end_deployment => end_deployment(args, session).await,
         MemberCommand::Update(args) => {
-            let Update { pool, member, weight, backup, check_at, tls_server_name, state, write_options } =
-                args;
+            let Update {
+                pool, member, weight, backup, check_at, tls_server_name, state, write_options, ..
+            } = args;
             let admin_state_up = state.map(State::admin_state_up);
             let spec =
                 MemberSpec { weight, backup, admin_state_up, tls_server_name, ..MemberSpec::default() };
@@ -156,6 +162,20 @@ pub(super) async fn run(command: MemberCommand, session: &Session) -> Result<()>
         }
         MemberCommand::Remove(selection) => remove(selection, session).await,
     }
+}
+
+async fn end_deployment(Update { pool, member, write_options, .. }: Update, session: &Session) -> Result<()> {
+    let request = SetMemberDrainRequest {
+        project: session.project(),
+        member: resolve(&pool, &member, session).await?,
+        pool,
+        expected_version: write_options.if_version,
+        ..SetMemberDrainRequest::default()
+    };
+    let response = session.client.members().set_member_drain(session.request(request)).await;
+    let member = check_response(response, || format!("member {member} was not changed"))?;
+    session.wait_until_applied(member.version, &write_options.wait).await?;
+    Ok(session.output.row(&MemberRow::from(member))?)
 }
 
 async fn add(args: Add, session: &Session) -> Result<()> {

@@ -458,6 +458,7 @@ pub(super) struct MemberRow {
     instance_id: String,
     instance_name: String,
     broken_reason: String,
+    drained_by: String,
     version: u64,
     created_unix_ms: i64,
     updated_unix_ms: i64,
@@ -486,6 +487,7 @@ impl From<Member> for MemberRow {
             instance_id: member.instance_id,
             instance_name: member.instance_name,
             broken_reason: member.broken_reason,
+            drained_by: member.drained_by,
             version: member.version,
             created_unix_ms: member.created_unix_ms,
             updated_unix_ms: member.updated_unix_ms,
@@ -516,7 +518,11 @@ impl Row for MemberRow {
             self.endpoint(),
             number_or(self.weight, "0 (drained)"),
             if self.backup { "yes" } else { "" }.to_owned(),
-            if self.broken_reason.is_empty() { state(self.admin_state_up) } else { "broken".to_owned() },
+            match self.drained_by.as_str() {
+                _ if !self.broken_reason.is_empty() => "broken".to_owned(),
+                file if self.admin_state_up && !file.is_empty() => format!("drained by {file}"),
+                _ => state(self.admin_state_up),
+            },
             self.name.clone(),
         ]
     }

@@ -104,7 +104,7 @@ impl From<GetLoadBalancerStatusResponse> for BalancerView {
                 listener: listener.unwrap_or_default().into(),
                 findings: findings(reported_findings),
             };
-        let member = |MemberStatus { member, findings: reported_findings }: MemberStatus| MemberView {
+        let member = |MemberStatus { member, findings: reported_findings, .. }: MemberStatus| MemberView {
             member: member.unwrap_or_default().into(),
             findings: findings(reported_findings),
         };
@@ -360,7 +360,8 @@ mod tests {
             ..Member::default()
         };
         let node = |name: &&str| MachineProgress { name: (*name).to_owned(), version: 7 };
-        let member = MemberStatus { member: Some(member), findings: member_findings };
+        let member =
+            MemberStatus { member: Some(member), findings: member_findings, ..MemberStatus::default() };
         BalancerView::from(GetLoadBalancerStatusResponse {
             load_balancer: Some(LoadBalancer { admin_state_up: true, ..LoadBalancer::default() }),
             listeners: vec![ListenerStatus { listener: Some(listener), findings: listener_findings }],

@@ -11,6 +11,7 @@ use fiberlb_proto::v1::{
     CreateSiteRequest, DeleteCertificateRequest, DeleteLoadBalancerRequest, GetCertificateRequest, HostNames,
     ListPublicAddressesRequest, SiteDefinition,
 };
+use photon_client::syntax::balancer::SITE_CERTIFICATE;
 use photon_runtime::{operator::NonInteractive, output::Row};
 use serde::Serialize;
 use tonic::Code;
@@ -21,9 +22,6 @@ use crate::{outcome::report, question::confirm};
 
 mod options;
 mod update;
-
-/// The description that marks a certificate for deletion with its last site.
-pub(crate) const SITE_CERTIFICATE: &str = "created with a site";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SiteCommand {

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use anyhow::{Result, ensure};
 use clap::{Args, builder::NonEmptyStringValueParser};
+use photon_client::syntax::network::default_subnet_name;
 use photon_runtime::{
     operator::NonInteractive,
     output::{Row, remark},
@@ -238,7 +239,7 @@ impl Create {
     /// refer to it.
     fn into_request(self, project: String) -> CreateNetworkRequest {
         let subnet_spec = |(index, cidr): (usize, String)| SubnetSpec {
-            name: Some(if index == 0 { self.name.clone() } else { subnet::default_name(&self.name, &cidr) }),
+            name: Some(if index == 0 { self.name.clone() } else { default_subnet_name(&self.name, &cidr) }),
             cidr,
             ..SubnetSpec::default()
         };

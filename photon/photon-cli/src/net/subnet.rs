@@ -3,6 +3,7 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
+use photon_client::syntax::network::default_subnet_name;
 use photon_runtime::{operator::NonInteractive, output::Row};
 use prismnet_proto::v1::{
     AddressRange, AddressRanges, CreateSubnetRequest, DeleteSubnetRequest, Ipv6Mode, ListSubnetsRequest,
@@ -231,12 +232,6 @@ impl Row for SubnetRow {
     }
 }
 
-/// Returns the default subnet name, e.g. `shop-10.0.1.0`.
-pub(crate) fn default_name(network: &str, cidr: &str) -> String {
-    let first = cidr.split_once('/').map_or(cidr, |(first, _)| first);
-    format!("{network}-{first}")
-}
-
 /// Runs a `photon net subnet` subcommand.
 pub(super) async fn run(command: SubnetCommand, session: &Session) -> Result<()> {
     match command {
@@ -292,7 +287,7 @@ pub(super) async fn names(session: &Session) -> Result<Names> {
 async fn create(args: Create, session: &Session) -> Result<()> {
     let Create { network, cidr, name: explicit_name, no_dhcp, settings, wait } = args;
     let spec = SubnetSpec {
-        name: Some(explicit_name.unwrap_or_else(|| default_name(&network, &cidr))),
+        name: Some(explicit_name.unwrap_or_else(|| default_subnet_name(&network, &cidr))),
         cidr: cidr.clone(),
         dhcp: no_dhcp.then_some(false),
         ..settings.spec()

@@ -1,6 +1,7 @@
 //! `photon net connect`: a TCP connection to a guest through the control API.
 
 use std::{
+    error::Error as _,
     io::{self, Read as _},
     thread,
     time::{Duration, Instant},
@@ -15,7 +16,7 @@ use tokio::{sync::mpsc, time::sleep};
 use tonic::{Code, Response, Status, Streaming};
 
 use super::{Session, check_response};
-use crate::{connect::PrismNet, convention::duration, terminal::Filter};
+use crate::{connect::PrismNet, convention::duration, failure::GuestSilent, terminal::Filter};
 
 const CHUNK_BYTES: usize = 32 << 10;
 const CHUNK_QUEUE_CAPACITY: usize = 16;
@@ -74,7 +75,14 @@ pub(super) async fn run(target: Connect, session: &Session) -> Result<()> {
     let (sender, response) =
         with_progress(connect, || format!("waiting for the guest's port {}", target.number)).await;
     let error_context = || format!("connection to {}:{} failed", target.port, target.number);
-    let mut output = check_response(response, error_context)?;
+    let has_given_up = target.wait_s > 0
+        && response
+            .as_ref()
+            .is_err_and(|status| status.code() == Code::Unavailable && status.source().is_none());
+    let mut output = match check_response(response, error_context) {
+        Err(error) if has_given_up => return Err(error.context(GuestSilent { wait_s: target.wait_s })),
+        result => result?,
+    };
     // The input is read only now, so that a failed attempt consumes none.
     // Use a plain thread: a pending read on Tokio's stdin would keep the process from exiting.
     thread::spawn(move || {

@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args};
 use fiberlb_proto::v1 as fiberlb;
 use lightningstor_proto::v1 as lightningstor;
+use photon_project_file::ResourceRow;
 use plasmavmc_proto::v1 as plasmavmc;
 use prismnet_proto::v1 as prismnet;
 use serde::Serialize;
@@ -26,7 +27,7 @@ use crate::{
     context::Context,
     convention::json,
     output::{Output, Row, line, remark},
-    project_file::inventory::{self, ResourceRow},
+    project_file,
 };
 
 /// Project quotas. Omitted ones are unchanged.
@@ -205,7 +206,10 @@ pub(super) async fn show(project: &str, context: &Context, timeout_s: u64, outpu
         return print(&usage, None, output);
     }
     // The quotas are useful even if a node is too old to list the resources.
-    let resources = Box::pin(inventory::list(context, project, timeout_s)).await;
+    let list = async {
+        photon_project_file::inventory(&project_file::connect(context, project, timeout_s).await?).await
+    };
+    let resources = Box::pin(list).await;
     let resources =
         resources.inspect_err(|error| remark(&format!("The project's resources are unknown: {error}")));
     print(&usage, resources.ok().as_deref(), output)

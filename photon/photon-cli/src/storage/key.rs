@@ -147,12 +147,18 @@ struct KeyRow {
     bucket: String,
     prefix: String,
     expires_unix_ms: Option<u64>,
+    file: String,
+    name: String,
+    instance: String,
+    #[serde(skip)]
+    origin: String,
     #[serde(flatten)]
     owner: Owner,
 }
 
 impl From<AccessKey> for KeyRow {
     fn from(key: AccessKey) -> Self {
+        let origin = photon_client::storage::key_origin(&key);
         let AccessKey {
             id,
             project,
@@ -163,6 +169,9 @@ impl From<AccessKey> for KeyRow {
             is_read_only,
             scope,
             owner,
+            file,
+            name,
+            instance,
         } = key;
         let is_scoped = scope.is_some();
         let KeyScope { bucket, prefix, expires_unix_ms, is_append_only } = scope.unwrap_or_default();
@@ -181,6 +190,10 @@ impl From<AccessKey> for KeyRow {
             bucket,
             prefix,
             expires_unix_ms,
+            file,
+            name,
+            instance,
+            origin,
             owner: owner.map(|owner| Owner::new(owner.user, owner.state)).unwrap_or_default(),
         }
     }
@@ -188,7 +201,7 @@ impl From<AccessKey> for KeyRow {
 
 impl Row for KeyRow {
     const COLUMNS: &'static [&'static str] =
-        &["ACCESS KEY", "PROJECT", "ACCESS", "SCOPE", "EXPIRES", "OWNER", "COMMENT"];
+        &["ACCESS KEY", "PROJECT", "ACCESS", "SCOPE", "EXPIRES", "OWNER", "COMMENT", "NAME"];
 
     fn cells(&self) -> Vec<String> {
         let access = match (self.is_read_only, self.is_append_only) {
@@ -218,6 +231,7 @@ impl Row for KeyRow {
             expires,
             self.owner.cell(),
             self.comment.clone(),
+            self.origin.clone(),
         ]
     }
 }

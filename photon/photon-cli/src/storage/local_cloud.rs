@@ -6,12 +6,11 @@ use std::{convert::Infallible, path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, Result};
 use lightningstor_client::{Account, S3, S3Error, Trusted};
-use lightningstor_proto::v1::{
-    CreateAccessKeyRequest, CreateSessionRequest, DeleteAccessKeyRequest, Session,
-};
+use lightningstor_proto::v1::{CreateAccessKeyRequest, DeleteAccessKeyRequest};
+use photon_client::storage::create_session;
 use photon_runtime::{operator::cancel_on_signal, output::remark};
 use tokio::time::sleep;
-use tonic::{Code, Status};
+use tonic::Code;
 
 use super::{
     key::{CreatedKey, new_key},
@@ -124,14 +123,6 @@ pub(super) async fn with_s3<T>(
     work: impl AsyncFnOnce(&S3) -> Result<T, S3Error>,
 ) -> Result<T> {
     Cloud::open(client, context).await?.run_on_bucket(bucket, error_context, work).await
-}
-
-pub(crate) async fn create_session(client: &LightningStor, is_read_only: bool) -> Result<Account, Status> {
-    let request = CreateSessionRequest { project: client.project.clone(), is_read_only, lifetime_s: 0 };
-    let response = client.sessions().create_session(client.request(request)).await?;
-    let Session { endpoint, region, access_key, secret_key, session_token, .. } = response.into_inner();
-    let endpoint = client.reachable_s3_endpoint(endpoint);
-    Ok(Account { endpoint, region, access_key, secret_key, session_token: Some(session_token) })
 }
 
 async fn delete_temporary_key(client: &LightningStor, key: &str) {

@@ -3,7 +3,6 @@
 //! An object is written as the path `BUCKET/KEY`. A bare bucket, or a path that ends with a slash, is treated
 //! as a directory.
 
-pub(crate) mod content_type;
 mod fetch;
 mod files;
 mod get;

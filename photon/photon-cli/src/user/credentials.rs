@@ -189,7 +189,9 @@ fn print_result(
         ));
     }
     if has_ssh_keys {
-        remark("Instances keep accepting these SSH keys. Remove them there, and with: photon vm key delete");
+        remark(
+            "Instances keep accepting these SSH keys. Remove them with `photon vm key detach`, and then `photon vm key delete`.",
+        );
     }
     remark("Credentials that are listed without an owner stay valid.");
     Ok(())

@@ -10,13 +10,13 @@ mod ovf;
 mod plan;
 mod proxmox;
 mod vma;
-pub(crate) mod xml;
 
 use std::{convert::identity, path::PathBuf, thread, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use futures::{StreamExt as _, stream};
+use photon_client::syntax::xml;
 use plasmavmc_proto::v1::{
     CreateInstanceRequest, CreateVolumeRequest, ImportDisk, ImportDisksRequest, ImportDisksResponse,
     ImportSpec, Volume,

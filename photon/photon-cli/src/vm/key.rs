@@ -1,4 +1,4 @@
-//! `photon vm key`: manages the SSH public keys that are installed in new instances.
+//! `photon vm key`: manages the SSH public keys that are installed in instances.
 
 use std::{
     env, fs,
@@ -8,10 +8,14 @@ use std::{
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use photon_runtime::output::Row;
-use plasmavmc_proto::v1::{DeleteKeyPairRequest, ImportKeyPairRequest, KeyPair, ListKeyPairsRequest};
+use plasmavmc_proto::v1::{
+    DeleteKeyPairRequest, ImportKeyPairRequest, Instance, InstanceKeys, KeyPair, ListKeyPairsRequest,
+    UpdateInstanceKeysRequest,
+};
 use serde::Serialize;
+use tonic::Status;
 
-use super::{Session, check_response, collect_pages, name_or_id, parse, text_file};
+use super::{Session, check_response, collect_pages, instance, name_or_id, parse, text_file};
 use crate::{failure::Misuse, outcome::report, selection::list::ProjectRow};
 
 /// The default file names of `ssh-keygen`, in order of preference.
@@ -28,11 +32,24 @@ pub(super) enum KeyCommand {
     Import(Import),
     /// List keys.
     List,
+    /// Let a key log in to an instance. Needs the guest agent.
+    Attach(Authorization),
+    /// Stop a key from logging in to an instance. Needs the guest agent.
+    Detach(Authorization),
     /// Delete a key. Instances that have it keep it.
     Delete {
         /// Key name or ID.
         key: String,
     },
+}
+
+/// A key and an instance.
+#[derive(Debug, Args)]
+pub(super) struct Authorization {
+    /// Key name. "(launch)" is the key of `photon vm ssh` that the instance was launched with.
+    key: String,
+    /// Instance name or ID.
+    instance: String,
 }
 
 /// Specification of a key.
@@ -77,6 +94,22 @@ impl Row for KeyRow {
     }
 }
 
+async fn authorize(args: Authorization, is_accepted: bool, session: &Session) -> Result<()> {
+    let Authorization { key, instance: name } = args;
+    let Instance { id, mut key_pairs, .. } = instance::find(&name, session).await?;
+    if !is_accepted && !key_pairs.contains(&key) {
+        return Err(Status::not_found(format!("instance {name} has no key {key}")).into());
+    }
+    key_pairs.retain(|other| *other != key);
+    key_pairs.extend(is_accepted.then(|| key.clone()));
+    let keys = Some(InstanceKeys { key_pairs, ..InstanceKeys::default() });
+    let request = UpdateInstanceKeysRequest { project: session.project(), instance: id, keys };
+    let response = session.client.instances().update_instance_keys(session.request(request)).await;
+    check_response(response, || format!("the keys of instance {name} were not changed"))?;
+    let state = if is_accepted { "accepts" } else { "no longer accepts" };
+    Ok(report(&format!("{name} {state} key {key}"))?)
+}
+
 /// Runs a `photon vm key` subcommand.
 pub(super) async fn run(command: KeyCommand, session: &Session) -> Result<()> {
     let mut key_pairs = session.client.key_pairs();
@@ -95,6 +128,8 @@ pub(super) async fn run(command: KeyCommand, session: &Session) -> Result<()> {
             let key_pair = check_response(response, || format!("key {name} was not created"))?;
             Ok(session.output.row(&KeyRow::from(key_pair))?)
         }
+        KeyCommand::Attach(args) => authorize(args, true, session).await,
+        KeyCommand::Detach(args) => authorize(args, false, session).await,
         KeyCommand::List => {
             let keys = collect_pages(async |page_token| {
                 let request = ListKeyPairsRequest { project: session.project(), page_size: 0, page_token };

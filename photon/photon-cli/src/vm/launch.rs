@@ -1,6 +1,10 @@
 //! `photon vm launch`: creates and starts an instance.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
@@ -150,27 +154,24 @@ impl NetworkOptions {
     }
 }
 
-impl FirstBoot {
-    /// Reads the `--user-data` file, if any. Warns if cloud-init would not recognize its format.
-    fn user_data(&self) -> Result<Vec<u8>> {
-        let Some(file) = &self.user_data else { return Ok(Vec::new()) };
-        let data = fs::read(file).with_context(|| format!("{} cannot be read", file.display()))?;
-        let (data, is_known_format) = text_file::normalize_user_data(data);
-        if !is_known_format {
-            remark(&format!(
-                "warning: cloud-init ignores {}, which begins with neither #cloud-config nor #!",
-                file.display()
-            ));
-        }
-        if data.len() > USER_DATA_BYTES_MAX {
-            let file = file.display();
-            let limit = format_size(USER_DATA_BYTES_MAX as u64);
-            let message =
-                format!("{file} is too long: at most {limit} are accepted; have the guest download the rest");
-            return Err(Misuse(message).into());
-        }
-        Ok(data)
+/// Reads a `--user-data` file. Warns if cloud-init would not recognize its format.
+pub(super) fn read_user_data(file: &Path) -> Result<Vec<u8>> {
+    let data = fs::read(file).with_context(|| format!("{} cannot be read", file.display()))?;
+    let (data, is_known_format) = text_file::normalize_user_data(data);
+    if !is_known_format {
+        remark(&format!(
+            "warning: cloud-init ignores {}, which begins with neither #cloud-config nor #!",
+            file.display()
+        ));
     }
+    if data.len() > USER_DATA_BYTES_MAX {
+        let file = file.display();
+        let limit = format_size(USER_DATA_BYTES_MAX as u64);
+        let message =
+            format!("{file} is too long: at most {limit} are accepted; have the guest download the rest");
+        return Err(Misuse(message).into());
+    }
+    Ok(data)
 }
 
 impl Options {
@@ -180,7 +181,8 @@ impl Options {
 
     /// Builds the create request by applying these options to `base`.
     pub(super) fn into_request(self, base: CreateInstanceRequest) -> Result<CreateInstanceRequest> {
-        let user_data = self.first_boot.user_data()?;
+        let user_data =
+            self.first_boot.user_data.as_deref().map(read_user_data).transpose()?.unwrap_or_default();
         Ok(CreateInstanceRequest {
             name: self.name.unwrap_or_default(),
             description: self.description.unwrap_or_default(),

@@ -107,6 +107,7 @@ pub(super) async fn run(login: Login, session: &Session, context: Option<&str>) 
         ))
         .into());
     };
+    let host_id = if instance.cloud_init_id.is_empty() { &instance.id } else { &instance.cloud_init_id };
     let dir = ssh_dir()?;
     let program = env::current_exe()?;
     let ssh = |user: &str| {
@@ -116,8 +117,8 @@ pub(super) async fn run(login: Login, session: &Session, context: Option<&str>) 
             .env("TUNNEL_WAIT", format!("{}s", login.wait_s))
             .env("TUNNEL_PORT", &interface.port_id);
         ssh.envs(context.map(|name| ("PHOTON_CONTEXT", name)));
-        // Host keys are stored by instance ID, because names and addresses get reused. TLS authenticates the
-        // tunnel itself.
+        // Host keys are stored by the ID of the boot disk's first boot, because names and addresses get reused, and a
+        // rebuild makes new keys. TLS authenticates the tunnel itself.
         let mut options = vec![
             PROXY_COMMAND.to_owned(),
             "StrictHostKeyChecking=accept-new".to_owned(),
@@ -129,7 +130,7 @@ pub(super) async fn run(login: Login, session: &Session, context: Option<&str>) 
         options.push(format!("IdentityFile={}", quote_option_path(&dir.join(KEY_FILE))));
         options.extend(["ed25519", "ecdsa", "rsa"].map(|kind| format!("IdentityFile=~/.ssh/id_{kind}")));
         ssh.args(options.iter().flat_map(|option| ["-o", option]));
-        ssh.args(["-p", &login.port.to_string(), "-l", user, &format!("photon-{}", instance.id)]);
+        ssh.args(["-p", &login.port.to_string(), "-l", user, &format!("photon-{host_id}")]);
         ssh
     };
     let user = match user {

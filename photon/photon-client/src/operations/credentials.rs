@@ -13,6 +13,7 @@ use super::Access;
 use crate::{
     connect::{FlashDns, LightningStor, PlasmaVmc},
     pages::collect_pages,
+    storage,
 };
 
 const TOKEN: &str = "token";
@@ -117,8 +118,10 @@ impl Search<'_> {
             Ok((page.keys, page.next_page_token))
         });
         for key in keys.await? {
+            let detail = [storage::key_origin(&key), key.comment.clone()];
+            let detail = Vec::from_iter(detail.into_iter().filter(|text| !text.is_empty())).join("; ");
             if let Some(owner) = key.owner.filter(|owner| self.is_user(&owner.user_id, &owner.user)) {
-                let key = credential("access key", &key.id, &key.project, &key.comment);
+                let key = credential("access key", &key.id, &key.project, &detail);
                 self.found.credentials.push(Credential {
                     id: owner.credential_id,
                     state: owner.state,

@@ -21,8 +21,12 @@ use super::{
     problem, sort, warning, with_fixes,
 };
 
-const SERVICES: [(&str, &str); 3] =
-    [("fiberlb", "sites"), ("plasmavmc", "instances"), ("prismnet", "networks")];
+const SERVICES: [(&str, &str); 4] = [
+    ("fiberlb", "sites"),
+    ("lightningstor", "access keys"),
+    ("plasmavmc", "instances"),
+    ("prismnet", "networks"),
+];
 const PROJECT_PROBLEMS_MAX: usize = 5;
 const PROJECTS_MAX: usize = 30;
 /// Leaves most of the list to the cloud's own problems.

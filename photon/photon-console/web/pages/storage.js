@@ -164,6 +164,7 @@ const AccessKeys = () =>
     actions: [createKey, importKey],
     columns: {
       "Access key": ({ id }) => id,
+      Name: ({ name, instance }) => (instance ? `${name} of instance ${instance}` : name),
       Comment: ({ comment }) => mono(comment),
       Rights: (row) => (row.is_read_only ? "read" : `read, ${row.scope?.is_append_only ? "append" : "write"}`),
       Scope: ({ scope }) => (scope?.bucket ? mono(`${scope.bucket}/${scope.prefix}`) : "all buckets"),

@@ -4,6 +4,7 @@ import { asApiError } from "../lib/http.js";
 import { href, inProject, route, state, update } from "../lib/state.js";
 import { html, useLayoutEffect, useRef, useState } from "../vendor/preact.js";
 import { blamedField, firstInvalid, FormField, readValues } from "./fields.js";
+import { fileBanner, fileOf } from "./files.js";
 import { progress, runTask } from "./tasks.js";
 import { copyable, permitted } from "./widgets.js";
 
@@ -77,8 +78,9 @@ export function Dialog({ action, onClose }) {
       <button type="submit" class="primary ${action.danger && "danger"}" aria-disabled=${Boolean(task)}>${label}</button>
     </footer>
   </form>`;
+  const isEdit = /^(Edit|Delete|Resize|Rename|Remove|Detach|Stop)/.test(label);
   // Within the form, the buttons of a table among the details would submit it.
-  const question = html`<div class="stack">${action.text && html`<p>${action.text}</p>`}${action.details}${form}</div>`;
+  const question = html`<div class="stack">${isEdit && fileBanner(action.file ?? fileOf(route().parameters.id))}${action.text && html`<p>${action.text}</p>`}${action.details}${form}</div>`;
   return html`<dialog ref=${dialog} aria-labelledby="${idPrefix}-dialog-title" onClose=${dismiss}>
     <h2 id="${idPrefix}-dialog-title">${title}</h2>
     ${result ? html`<div class="stack" role="status">${result}<footer><button onClick=${close}>Close</button></footer></div>` : question}

@@ -4,6 +4,7 @@ import { count } from "../lib/format.js";
 import { ALL_PROJECTS, inProject, route, state } from "../lib/state.js";
 import { html, useState } from "../vendor/preact.js";
 import { bulkActions } from "./bulk.js";
+import { fileMark, fileOf } from "./files.js";
 import { button, link, permitted } from "./widgets.js";
 
 /**
@@ -64,8 +65,11 @@ export function Grid({ rows, matches = rows, spec, order, sort }) {
   if (selected.length < keys.size) setKeys(new Set(selected.map(keyOf)));
   if (!rows.length) return html`<div class="empty"><strong>No ${noun}</strong><p>${spec.empty}</p></div>`;
 
-  /** @param {Row} row */
-  const actionsOf = (row) => inProject(projectOf(row), () => permitted(rowActions?.(row) ?? []));
+  /** @type {(row: Row & Identity) => string | undefined} */
+  const fileOfRow = (row) => fileOf(row.id ?? (/buckets|zones/.test(noun) ? row.name : ""));
+  /** @type {(row: Row) => BoundAction[]} */
+  const actionsOf = (row) =>
+    inProject(projectOf(row), () => permitted(rowActions?.(row) ?? [])).map((action) => ({ ...action, file: fileOfRow(row) }));
   /** @type {(changed: Row[], isSelected: boolean) => void} */
   function select(changed, isSelected) {
     const next = new Set(keys);
@@ -81,7 +85,7 @@ export function Grid({ rows, matches = rows, spec, order, sort }) {
     const box = subject && checkbox(`Select ${subject}`, keys.has(keyOf(row)), (isChecked) => select([row], isChecked));
     return html`<tr key=${keyOf(row)}>
       ${isSelectable && html`<td class="select">${box}</td>`}
-      ${columns.map(([title, cell]) => html`<td data-title=${title}><div>${cell(row) || "–"}</div></td>`)}
+      ${columns.map(([title, cell], column) => html`<td data-title=${title}><div>${cell(row) || "–"}${column === 0 && fileMark(fileOfRow(row))}</div></td>`)}
       ${rowActions && html`<td class="actions"><div class="buttons">${actions[index].map((action) => button(action))}</div></td>`}
     </tr>`;
   }

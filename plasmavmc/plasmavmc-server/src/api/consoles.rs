@@ -50,6 +50,32 @@ impl Api {
         }
     }
 
+    /// Runs a program through the guest's agent, on whichever node the guest is.
+    pub(super) async fn run_in_guest(
+        &self,
+        stored: Stored<InstanceRecord>,
+        credentials: PeerCredentials,
+        request: RunProgramRequest,
+    ) -> Result<Response<RunProgramResponse>, Status> {
+        let program = parse_program(&request).map_err(EditError::from)?;
+        let _permit = self.concurrency.admit(CallKind::Exec, &stored.project)?;
+        match self.locate_guest(&stored, credentials).await? {
+            Route::Local(guest) => {
+                let ProgramOutput { exit_code, output, error_output, is_truncated: is_cut } =
+                    guest.run(&program).await.map_err(Status::from)?;
+                let output = output.into();
+                let error_output = error_output.into();
+                Ok(Response::new(RunProgramResponse { exit_code, output, error_output, is_cut }))
+            }
+            Route::Remote(mut peer) => {
+                let project = stored.project;
+                let instance = stored.id.to_string();
+                let request = peer.request(RunProgramRequest { project, instance, ..request });
+                peer.consoles.run_program(request).await.map_err(|status| forwarding_error(&peer, &status))
+            }
+        }
+    }
+
     /// Connects a caller with the screen or the serial console.
     async fn attach(
         &self,
@@ -153,23 +179,7 @@ impl Consoles for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let request = request.into_inner();
         let stored = self.get(&caller, &request.project, (Kind::Instance, &request.instance)).await?;
-        let program = parse_program(&request).map_err(EditError::from)?;
-        let _permit = self.concurrency.admit(CallKind::Exec, &stored.project)?;
-        match self.locate_guest(&stored, credentials).await? {
-            Route::Local(guest) => {
-                let ProgramOutput { exit_code, output, error_output, is_truncated: is_cut } =
-                    guest.run(&program).await.map_err(Status::from)?;
-                let output = output.into();
-                let error_output = error_output.into();
-                Ok(Response::new(RunProgramResponse { exit_code, output, error_output, is_cut }))
-            }
-            Route::Remote(mut peer) => {
-                let project = stored.project;
-                let instance = stored.id.to_string();
-                let request = peer.request(RunProgramRequest { project, instance, ..request });
-                peer.consoles.run_program(request).await.map_err(|status| forwarding_error(&peer, &status))
-            }
-        }
+        self.run_in_guest(stored, credentials, request).await
     }
 }
 

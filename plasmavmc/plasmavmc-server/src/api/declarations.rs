@@ -16,14 +16,17 @@ use crate::{
     metadata::{
         NAMESPACE,
         keys::{self, Kind},
-        records::{ImageRecord, InstanceRecord},
+        records::{FirstBootRecord, ImageRecord, InstanceRecord},
     },
 };
 
 const IMAGE: ResourceKind = ResourceKind::new("image", keys::IMAGES, &["ImportImage"]);
 const KEY_PAIR: ResourceKind = ResourceKind::new("key_pair", keys::KEY_PAIRS, &["ImportKeyPair"]);
-const INSTANCE: ResourceKind =
-    ResourceKind::new("instance", keys::INSTANCES, &["CreateInstance", "UpdateInstance"]);
+const INSTANCE: ResourceKind = ResourceKind::new(
+    "instance",
+    keys::INSTANCES,
+    &["CreateInstance", "UpdateInstance", "RebuildInstance", "UpdateInstanceKeys"],
+);
 const VOLUME: ResourceKind = ResourceKind::new("volume", keys::VOLUMES, &["CreateVolume", "UpdateVolume"]);
 const GROUP: ResourceKind = ResourceKind::new("placement_group", keys::GROUPS, &["CreateGroup"]);
 const KINDS: &[ResourceKind] = &[IMAGE, KEY_PAIR, INSTANCE, VOLUME, GROUP];
@@ -42,6 +45,8 @@ const METHODS: &[(&str, &[&str])] = &[
             "StartInstance",
             "StopInstance",
             "RestartInstance",
+            "RebuildInstance",
+            "UpdateInstanceKeys",
             "AttachVolume",
             "DetachVolume",
         ],
@@ -71,10 +76,13 @@ impl Api {
         }
         let mut instances = store.stream_under(&keys::collection_prefix(Kind::Instance, Some(project)));
         while let Some(instance) = instances.try_next().await? {
-            let encoded = instance.decode::<InstanceRecord>()?.first_boot.user_data;
+            let FirstBootRecord { user_data: encoded, keys, .. } =
+                instance.decode::<InstanceRecord>()?.first_boot;
             let user_data =
                 STANDARD.decode(encoded).map_err(|error| StoreError::corrupt(&instance.key, error))?;
-            listing.add(&INSTANCE, &instance)?.digests.insert("user_data".to_owned(), digest(user_data));
+            let digests = &mut listing.add(&INSTANCE, &instance)?.digests;
+            digests.insert("user_data".to_owned(), digest(user_data));
+            digests.extend(keys.iter().map(|(name, key)| (format!("key:{name}"), digest(key))));
         }
         Ok(())
     }

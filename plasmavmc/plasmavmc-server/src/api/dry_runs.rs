@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::Api;
 use crate::{
-    editor::{Author, ForgetInterface, PurgeInstance, ReleaseVolume, Stored},
+    editor::{Author, FinishRebuild, ForgetInterface, PurgeInstance, ReleaseVolume, Stored},
     metadata::records::{Format, ImageRecord, InstanceRecord},
 };
 
@@ -49,7 +49,7 @@ impl Api {
         Box::pin(self.add_image((project, author), Uuid::now_v7(), async { Ok(record) })).await
     }
 
-    /// Commits the changes with which an instance's node would complete a deletion or a detachment.
+    /// Commits the changes with which an instance's node would complete a deletion, a rebuild or a detachment.
     pub(super) async fn complete_as_node(&self, stored: &Stored<InstanceRecord>) -> Result<(), Status> {
         let Stored { project, record, .. } = stored;
         let id = stored.id;
@@ -58,6 +58,10 @@ impl Api {
             self.networks.remove_all_ports(project, id, record).await?;
             self.editor.edit(project, &author, &PurgeInstance { id }).await?;
             return Ok(());
+        }
+        if let Some(rebuild) = &record.rebuild {
+            let change = FinishRebuild { id, epoch: record.epoch, volume: rebuild.volume };
+            Box::pin(self.editor.edit(project, &author, &change)).await?;
         }
         for &volume in &record.detaching {
             self.editor.edit(project, &author, &ReleaseVolume { id, volume }).await?;

@@ -4,13 +4,17 @@ use std::error::Error as _;
 
 use futures::{FutureExt as _, future::join_all};
 use metadata_store::Version;
-use photon_records::{CommitError, Listed, declarations::dry_run};
+use photon_records::{
+    CommitError, Listed,
+    declarations::{current_mark, dry_run},
+};
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{
     AttachVolumeRequest, CreateInstanceRequest, DeleteInstanceRequest, DetachVolumeRequest,
     GetInstanceRequest, Instance, ListInstancesRequest, ListInstancesResponse, MoveInstanceRequest, MoveMode,
-    Operation, PauseInstanceRequest, RestartInstanceRequest, RestoreSnapshotRequest, ResumeInstanceRequest,
-    StartInstanceRequest, StopInstanceRequest, UpdateInstanceRequest, instances_server::Instances,
+    Operation, PauseInstanceRequest, RebuildInstanceRequest, RestartInstanceRequest, RestoreSnapshotRequest,
+    ResumeInstanceRequest, StartInstanceRequest, StopInstanceRequest, UpdateInstanceKeysRequest,
+    UpdateInstanceRequest, instances_server::Instances,
 };
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
@@ -20,7 +24,8 @@ use crate::{
     backups::BackupSource,
     editor::{
         AttachVolume, Author, Change, CreateInstance, Created, DeleteInstance, DetachVolume, EditError,
-        Editor, LaunchPlan, MoveInstance, PowerAction, RestoreSnapshot, SetPower, Stored, UpdateInstance,
+        Editor, LaunchPlan, MoveInstance, PowerAction, RebuildInstance, RestoreSnapshot, SetPower, Stored,
+        UpdateInstance,
     },
     metadata::{
         cleanups::Cleanup,
@@ -156,7 +161,10 @@ impl Api {
     }
 
     /// Builds the response for an instance, including its disk sizes.
-    async fn describe_instance(&self, stored: Stored<InstanceRecord>) -> Result<Response<Instance>, Status> {
+    pub(super) async fn describe_instance(
+        &self,
+        stored: Stored<InstanceRecord>,
+    ) -> Result<Response<Instance>, Status> {
         let observation = self.guests.observe().await.map_err(EditError::from)?;
         let disks = stored.record.visible_disks();
         let volumes = disks.map(|disk| self.editor.get(Kind::Volume, &stored.project, disk.volume));
@@ -370,5 +378,29 @@ impl Instances for Api {
         let snapshot = self.editor.resolve_id(Kind::Snapshot, &target.project, &snapshot).await?;
         let change = RestoreSnapshot { id: target.id, snapshot };
         self.submit_change(&caller, target, &change).await
+    }
+
+    async fn rebuild_instance(
+        &self,
+        request: Request<RebuildInstanceRequest>,
+    ) -> Result<Response<Operation>, Status> {
+        let caller = Caller::admit(&request, Action::Write)?;
+        let request = request.into_inner();
+        let Stored::<InstanceRecord> { project, id, record, .. } =
+            self.get(&caller, &request.project, (Kind::Instance, &request.instance)).await?;
+        let node = &record.machine;
+        // The node would delete the disk at some later time, when nobody expects it.
+        if !self.guests.observe().await.map_err(EditError::from)?.is_node_up(node) {
+            return Err(Status::failed_precondition(format!("the instance's node {node} is down")));
+        }
+        let change = RebuildInstance { id, request: &request, mark: current_mark() };
+        self.submit_change(&caller, ResourceRef { project, id }, &change).boxed().await
+    }
+
+    async fn update_instance_keys(
+        &self,
+        request: Request<UpdateInstanceKeysRequest>,
+    ) -> Result<Response<Instance>, Status> {
+        self.update_keys(request).boxed().await
     }
 }

@@ -23,6 +23,8 @@ use crate::{
 pub(super) fn instance(stored: Stored<InstanceRecord>, status: InstanceStatus) -> v1::Instance {
     let Stored { project, id, version, record } = stored;
     v1::Instance {
+        cloud_init_id: record.first_boot.id_in_guest(id).to_string(),
+        is_rebuilding: record.rebuild.is_some(),
         volumes: record
             .visible_disks()
             .map(|attached| disk(*attached, record.devices.get(&attached.volume)))

@@ -58,6 +58,7 @@ const INSTANCE_FIELDS: &[Field] = &[
     derived("rollback"),
     derived("detaching_nics"),
     derived("handover"),
+    derived("rebuild"),
 ];
 
 const VOLUME_FIELDS: &[Field] = &[

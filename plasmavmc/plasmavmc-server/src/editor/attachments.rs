@@ -146,14 +146,23 @@ impl Transaction<'_, '_> {
                 "disks on SATA are attached and detached while the instance is off; stop it first",
             ));
         }
-        ensure_not_moving(record)
+        ensure_disks_settled(record)
     }
 }
 
-/// Rejects disk changes during a move, because the current disks are already reserved at the destination and
-/// being copied.
-pub(super) fn ensure_not_moving(record: &InstanceRecord) -> Result<(), EditError> {
-    if record.destination.is_some() { Err(EditError::Moving) } else { Ok(()) }
+/// Rejects disk changes during a rebuild or a move. In a move, the current disks are already reserved at the
+/// destination and being copied.
+pub(super) fn ensure_disks_settled(record: &InstanceRecord) -> Result<(), EditError> {
+    if record.destination.is_some() { Err(EditError::Moving) } else { ensure_not_rebuilding(record) }
+}
+
+pub(super) fn ensure_not_rebuilding(record: &InstanceRecord) -> Result<(), EditError> {
+    match record.rebuild {
+        Some(_) => {
+            Err(EditError::Precondition("the instance is being rebuilt; wait until that has finished"))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Records that a node has created a volume's file for one of its instances.

@@ -6,7 +6,7 @@ use photon_records::declarations::dry_run;
 use plasmavmc_proto::v1::{CreateInstanceRequest, UpdateInstanceRequest};
 use uuid::Uuid;
 
-use super::{EditError, attachments::ensure_not_moving, transaction::Transaction};
+use super::{EditError, attachments::ensure_disks_settled, transaction::Transaction};
 use crate::{
     metadata::{
         keys::Kind,
@@ -45,11 +45,11 @@ impl Transaction<'_, '_> {
     ) -> Result<(), EditError> {
         let previous_images = record.cd_images().collect();
         if let Some(id_or_name) = &request.cdrom {
-            ensure_not_moving(record)?;
+            ensure_disks_settled(record)?;
             record.cdrom = self.resolve_iso("cdrom", id_or_name).await?;
         }
         if let Some(id_or_name) = &request.driver_cdrom {
-            ensure_not_moving(record)?;
+            ensure_disks_settled(record)?;
             record.driver_cdrom = self.resolve_iso("driver_cdrom", id_or_name).await?;
         }
         self.update_cd_references(id, &previous_images, record)

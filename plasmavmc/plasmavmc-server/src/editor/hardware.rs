@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use plasmavmc_proto::v1::UpdateInstanceRequest;
 use uuid::Uuid;
 
-use super::{EditError, attachments::ensure_not_moving, disks::Disks, transaction::Transaction};
+use super::{EditError, attachments::ensure_disks_settled, disks::Disks, transaction::Transaction};
 use crate::{
     hardware::{Firmware, Hardware, SATA_DISKS_MAX, UEFI_VARIABLES_BYTES, shared_features},
     hosts::check_node,
@@ -105,7 +105,7 @@ impl Transaction<'_, '_> {
         request: &UpdateInstanceRequest,
     ) -> Result<(), EditError> {
         if let Some(requested) = &request.hardware {
-            ensure_not_moving(record)?;
+            ensure_disks_settled(record)?;
             let before = record.hardware.clone().unwrap_or_default();
             let mut after = spec::merge_hardware(Some(requested), before.clone())?;
             if after.has_tpm != before.has_tpm {

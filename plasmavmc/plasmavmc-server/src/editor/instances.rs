@@ -24,8 +24,8 @@ use crate::{
         cleanups::Cleanup,
         keys::{self, Kind},
         records::{
-            Format, GroupRecord, GuestRecord, GuestState, ImageRecord, InstanceRecord, KeyPairRecord,
-            NicRecord, Power, ReservedRecord, TemplateRecord,
+            Format, GroupRecord, GuestRecord, GuestState, ImageRecord, InstanceRecord, NicRecord, Power,
+            ReservedRecord, TemplateRecord,
         },
     },
     quota::Quota,
@@ -74,7 +74,7 @@ impl Change for CreateInstance<'_> {
         };
         let name = spec::validate_host_name(self.host_name)?;
         new.first_boot.host_name.clone_from(&name);
-        new.first_boot.keys.extend(transaction.public_keys(&request.key_pairs).await?);
+        new.first_boot.keys.extend(transaction.public_keys(&request.key_pairs, &BTreeMap::new()).await?);
         let is_copy = backup.is_some() || self.imported.iter().any(|volume| volume.is_copy);
         new.first_boot.is_copy = is_copy && request.user_data.is_empty();
         new.image = image.as_ref().map(|(image, _)| *image);
@@ -229,17 +229,6 @@ impl Transaction<'_, '_> {
         let is_off =
             |guest: &GuestRecord| guest.state == GuestState::Off && guest.generation == record.generation;
         Ok(report.is_some_and(|(_, guest)| is_off(&guest)))
-    }
-
-    /// Returns the public keys of the given key pairs, by name.
-    async fn public_keys(&mut self, key_pairs: &[String]) -> Result<BTreeMap<String, String>, EditError> {
-        let mut keys = BTreeMap::new();
-        for id_or_name in key_pairs {
-            let id = self.resolve_id(Kind::KeyPair, id_or_name).await?;
-            let (_, KeyPairRecord { name, public_key, .. }) = self.object(Kind::KeyPair, id).await?;
-            keys.insert(name, public_key);
-        }
-        Ok(keys)
     }
 
     /// Schedules a new instance and adds it to its group.

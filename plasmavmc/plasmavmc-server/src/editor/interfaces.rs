@@ -4,7 +4,7 @@
 
 use uuid::Uuid;
 
-use super::{Change, EditError, attachments::ensure_not_moving, transaction::Transaction};
+use super::{Change, EditError, attachments::ensure_disks_settled, transaction::Transaction};
 use crate::{
     metadata::{
         keys::Kind,
@@ -91,7 +91,7 @@ pub(super) fn begin_detachment(record: &mut InstanceRecord, port: Uuid) {
 
 impl Transaction<'_, '_> {
     async fn ensure_interfaces_can_change(&self, id: Uuid, record: &InstanceRecord) -> Result<(), EditError> {
-        ensure_not_moving(record)?;
+        ensure_disks_settled(record)?;
         let has_e1000 = record.hardware.as_ref().is_some_and(|hardware| hardware.has_e1000);
         if has_e1000 && !self.is_off(id, record).await? {
             return Err(EditError::Precondition(

@@ -47,6 +47,7 @@ impl Change for MoveInstance<'_> {
         let Self { id, node, timeout_s, mode } = *self;
         let timeout_s = spec::validate_shutdown_timeout(timeout_s)?;
         let (version, record) = transaction.instance(id).await?;
+        super::attachments::ensure_not_rebuilding(&record)?;
         let current_destination = record.destination.as_deref();
         let is_same_destination = match node {
             Some(node) => current_destination.unwrap_or(&record.machine) == node,

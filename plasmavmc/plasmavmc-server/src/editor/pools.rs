@@ -61,7 +61,11 @@ impl Transaction<'_, '_> {
     ) -> Result<ReservedRecord, EditError> {
         let mut increased = ReservedRecord::default();
         for (volume, size_gib) in &after.volumes {
-            if before.volumes.get(volume).is_some_and(|reserved_gib| reserved_gib >= size_gib) {
+            // A new boot disk takes over the reservation of the old one, together with its pool.
+            let is_taken_over = after.pools.contains_key(volume) && !before.pools.contains_key(volume);
+            if is_taken_over
+                || before.volumes.get(volume).is_some_and(|reserved_gib| reserved_gib >= size_gib)
+            {
                 continue;
             }
             increased.volumes.insert(*volume, *size_gib);

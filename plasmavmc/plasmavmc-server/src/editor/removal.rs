@@ -13,7 +13,7 @@ use super::{
 use crate::{
     metadata::{
         keys::{self, Kind},
-        records::{GroupRecord, InstanceRecord, ReservedRecord, VolumeRecord},
+        records::{GroupRecord, InstanceRecord, Power, ReservedRecord, VolumeRecord},
     },
     quota::Quota,
 };
@@ -50,7 +50,13 @@ impl Change for DeleteInstance {
         transaction.use_disk_reserve();
         // The report is now stale. An older FlareDB also needs this deletion to accept the commit on a full disk.
         transaction.records.delete_unchecked(keys::guest(&record.machine, self.id));
-        transaction.bump_generation(self.id, version, InstanceRecord { is_going: true, ..record }, "delete")
+        // A stop that is under way keeps its timeout, which may be 0.
+        let patience_s = match record.power {
+            Power::Off => record.patience_s,
+            _ => record.lifecycle.shutdown_timeout_s,
+        };
+        let record = InstanceRecord { is_going: true, patience_s, ..record };
+        transaction.bump_generation(self.id, version, record, "delete")
     }
 }
 
@@ -66,12 +72,13 @@ impl Change for PurgeInstance {
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let id = self.id;
         let key = keys::object(Kind::Instance, transaction.project, id);
-        let Some((version, record)) = transaction.records.read::<InstanceRecord>(&key).await? else {
+        let Some((version, mut record)) = transaction.records.read::<InstanceRecord>(&key).await? else {
             return Ok(());
         };
         if !record.is_going {
             return Err(EditError::NotDeleted);
         }
+        transaction.abandon_rebuild(&mut record).await?;
         let released = transaction.release_disks(id, &record).await?;
         transaction.remove_snapshots(id).await?;
         transaction.leave_group(id, &record).await?;

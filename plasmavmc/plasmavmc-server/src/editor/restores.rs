@@ -55,6 +55,8 @@ pub(crate) struct Restored {
     pub(crate) node: String,
     /// The differences from the backup.
     pub(crate) notes: Vec<String>,
+    /// Whether the replaced guest has volumes that the restore leaves as they are.
+    pub(crate) keeps_volumes: bool,
 }
 
 impl Change for RestoreArchived {
@@ -99,7 +101,11 @@ impl RestoreArchived {
         if !self.is_copy() {
             transaction.restore_volume_mark(&self.saved, (*saved_id, volume.id), &BTreeSet::new()).await?;
         }
-        Ok(Restored { node, notes: differences(&self.saved, None, &[(volume.id, record)].into()) })
+        Ok(Restored {
+            node,
+            notes: differences(&self.saved, None, &[(volume.id, record)].into()),
+            keeps_volumes: false,
+        })
     }
 
     async fn create_instance(
@@ -118,6 +124,7 @@ impl RestoreArchived {
             migration: None,
             rollback: None,
             handover: None,
+            rebuild: None,
             detaching: BTreeSet::new(),
             detaching_nics: Vec::new(),
             is_leased: saved.recovers,
@@ -157,7 +164,8 @@ impl RestoreArchived {
         record.disks = disks.records;
         transaction.add(Kind::Instance, id, &record)?;
         transaction.restore_mark(Kind::Instance, id, self.saved.declared.get(&id))?;
-        Ok(Restored { notes: differences(&self.saved, Some(&record), &volumes), node: record.machine })
+        let notes = differences(&self.saved, Some(&record), &volumes);
+        Ok(Restored { notes, node: record.machine, keeps_volumes: false })
     }
 
     /// `replaced` has the names of the volumes that this change deletes.

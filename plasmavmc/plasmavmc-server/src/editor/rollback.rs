@@ -11,6 +11,8 @@ pub(crate) enum FailedChange {
     Move,
     Attach(Uuid),
     AttachInterface(Uuid),
+    /// The rebuild with this new volume.
+    Rebuild(Uuid),
 }
 
 /// Rolls a change back, unless a newer one has superseded it. Returns whether the instance is still on the
@@ -52,7 +54,13 @@ impl Change for RollBack<'_> {
                 begin_detachment(&mut record, port);
                 record.rollback = rollback;
             }
-            FailedChange::Move | FailedChange::Attach(_) => {}
+            FailedChange::Rebuild(volume)
+                if record.rebuild.as_ref().is_some_and(|rebuild| rebuild.volume == volume) =>
+            {
+                transaction.abandon_rebuild(&mut record).await?;
+                record.rollback = rollback;
+            }
+            FailedChange::Move | FailedChange::Attach(_) | FailedChange::Rebuild(_) => {}
         }
         transaction.replace((Kind::Instance, self.id), version, &record)?;
         Ok(true)

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{
     Change, CopiedSnapshot, EditError, Stored,
-    attachments::ensure_not_moving,
+    attachments::ensure_disks_settled,
     read::list_resources,
     transaction::{Transaction, check_version},
 };
@@ -73,10 +73,9 @@ impl Transaction<'_, '_> {
         instance: Uuid,
         mut record: SnapshotRecord,
     ) -> Result<(Uuid, SnapshotRecord), EditError> {
-        let (version, InstanceRecord { disks, destination, .. }) = self.instance(instance).await?;
-        if destination.is_some() {
-            return Err(EditError::Moving);
-        }
+        let (version, owner) = self.instance(instance).await?;
+        ensure_disks_settled(&owner)?;
+        let disks = owner.disks;
         if disks.is_empty() {
             return Err(
                 InvalidField::new("instance", "one without a disk", "one with at least one disk").into()
@@ -156,7 +155,7 @@ impl Change for DeleteSnapshot {
             .records
             .read(&keys::object(Kind::Instance, transaction.project, record.instance))
             .await?;
-        owner.map_or(Ok(()), |(_, instance)| ensure_not_moving(&instance))?;
+        owner.map_or(Ok(()), |(_, instance)| ensure_disks_settled(&instance))?;
         transaction.use_disk_reserve();
         let stamp = transaction.restamp(&record.stamp);
         let record = SnapshotRecord { state: SnapshotState::Going, stamp, ..record };
@@ -193,8 +192,8 @@ impl Change for RestoreSnapshot {
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
         let Self { id, snapshot } = *self;
-        let (version, record) = transaction.instance(id).await?;
-        ensure_not_moving(&record)?;
+        let (version, mut record) = transaction.instance(id).await?;
+        ensure_disks_settled(&record)?;
         // A node takes the request that an instance arrives with for completed.
         if record.epoch > 1 && transaction.applied_generation(id, &record.machine).await? == 0 {
             return Err(EditError::Precondition(
@@ -217,6 +216,9 @@ impl Change for RestoreSnapshot {
         transaction
             .records
             .require_unchanged(keys::object(Kind::Snapshot, transaction.project, snapshot), snapshot_version);
+        if let Some(keys) = snapshot_record.keys {
+            transaction.replace_keys(id, &mut record, keys).await?;
+        }
         let count = record.restore.map_or(0, |restore| restore.count) + 1;
         let generation = record.generation + 1;
         let restore =

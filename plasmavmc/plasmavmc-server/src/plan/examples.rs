@@ -87,6 +87,7 @@ pub(crate) fn instance(volumes: &[Uuid], ports: &[Uuid]) -> InstanceRecord {
         token: String::new(),
         stamp: Stamp::default(),
         handover: None,
+        rebuild: None,
     }
 }
 
@@ -127,6 +128,7 @@ pub(crate) fn volume() -> VolumeRecord {
 pub(crate) fn snapshot(instance: Uuid, volumes: &[Uuid], state: SnapshotState) -> SnapshotRecord {
     SnapshotRecord {
         is_temporary: false,
+        keys: None,
         quota_gib: None,
         name: "before".to_owned(),
         description: String::new(),

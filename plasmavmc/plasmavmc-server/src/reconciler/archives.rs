@@ -16,7 +16,10 @@ use crate::{
     backups::{Chunk, Description},
     editor::Stored,
     hypervisor::{BackupSeries, BackupView},
-    metadata::{keys::Kind, records::VolumeRecord},
+    metadata::{
+        keys::Kind,
+        records::{InstanceRecord, VolumeRecord},
+    },
     plan::Instance,
     volumes::has_data,
 };
@@ -59,7 +62,8 @@ impl Reconciler {
 pub(super) fn describe_records(instance: &Instance) -> Description {
     Description {
         project: instance.project().to_owned(),
-        instance: Some(instance.record().clone()),
+        // The disks are those from before a pending rebuild.
+        instance: Some(InstanceRecord { rebuild: None, ..instance.record().clone() }),
         boots_kernel: kernel_image(instance).is_some(),
         volumes: attached_volumes(instance),
         ..Description::default()

@@ -144,8 +144,10 @@ impl Reconciler {
 /// Returns the time at which an instance's next backup is due, and its schedule.
 fn next_backup(instance: &Instance) -> Option<(u64, &BackupSchedule)> {
     let record = instance.record();
-    let schedule =
-        record.backup_schedule.as_ref().filter(|_| record.destination.is_none() && !record.is_going)?;
+    let schedule = record
+        .backup_schedule
+        .as_ref()
+        .filter(|_| record.destination.is_none() && record.rebuild.is_none() && !record.is_going)?;
     (!schedule.is_paused).then(|| (due_unix_ms(schedule, unix_ms()), schedule))
 }
 

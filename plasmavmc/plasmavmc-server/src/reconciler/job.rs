@@ -6,6 +6,7 @@ mod interfaces;
 mod lease;
 mod migration;
 mod prepare;
+mod rebuild;
 mod replica_snapshots;
 mod replicas;
 mod restores;
@@ -154,6 +155,8 @@ impl<'a> Job<'a> {
             Step::ForgetSnapshot(id) => self.forget_snapshot(id).await,
             Step::CheckRestore(snapshot) => self.check_restore(snapshot).await,
             Step::Restore(snapshot) => Box::pin(self.restore(snapshot)).await,
+            Step::FetchForRebuild(volume) => Box::pin(self.fetch_for_rebuild(volume)).await,
+            Step::Rebuild(volume) => Box::pin(self.rebuild(volume)).await,
             Step::Iso(image) => {
                 let cached = self.fetch_image(image).await?;
                 Ok(StepOutput::Iso(image, cached.disk.unwrap_or_default()))

@@ -185,6 +185,8 @@ fn step_message(step: Step) -> Option<&'static str> {
             "it is being moved"
         }
         Step::Iso(_) | Step::ChangeCdrom(_) | Step::ChangeDriverCdrom(_) => "its CD is being changed",
+        Step::FetchForRebuild(_) => FETCHING,
+        Step::Rebuild(_) => "its new boot disk is being created",
         Step::TakeSnapshot(_) => "a snapshot is being taken",
         Step::DropSnapshot(_) => "a snapshot is being deleted",
         Step::CheckRestore(_) | Step::Restore(_) => "its disks are being restored from a snapshot",

@@ -52,7 +52,7 @@ pub(super) struct ObservedState {
     pub(super) snapshots: BTreeMap<Uuid, SnapshotProgress>,
     /// The replicas that have taken each snapshot whose outcome is not recorded yet.
     pub(super) snapshot_copies: BTreeMap<Uuid, Vec<CopiedSnapshot>>,
-    /// Completed cleanup and move steps, which must not be repeated.
+    /// Completed cleanup, rebuild and move steps, which must not be repeated.
     pub(super) completed_steps: BTreeSet<Step>,
     pub(super) crash: Option<Crash>,
     /// The sequence number of the restore request whose snapshot was found on all disks.
@@ -222,6 +222,8 @@ impl ObservedState {
         self.isos.retain(|id, _| record.cd_images().any(|image| image == *id));
         // The instance may have stayed on this node after all.
         self.completed_steps.remove(&Step::Arrive);
+        self.completed_steps
+            .retain(|step| record.rebuild.is_some() || !matches!(step, Step::FetchForRebuild(_)));
         self.replication.on_records_changed();
     }
 
@@ -312,7 +314,14 @@ impl ObservedState {
                 self.disks.clear();
                 self.sizes.clear();
             }
+            Step::Rebuild(_) => {
+                // The new guest may not be the one that has crashed, powered itself off or booted a kernel.
+                self.crash = None;
+                self.history.rests_at = None;
+                self.kernel = None;
+            }
             Step::Arrive
+            | Step::FetchForRebuild(_)
             | Step::DeletePorts
             | Step::LeaveDisk(_)
             | Step::ForgetGuest

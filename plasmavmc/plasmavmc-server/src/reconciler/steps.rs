@@ -80,6 +80,10 @@ pub(super) enum Step {
     CheckRestore(Uuid),
     /// Restore the disks to a snapshot.
     Restore(Uuid),
+    /// Fetch the image of the rebuild with this new volume, while the guest still runs.
+    FetchForRebuild(Uuid),
+    /// Create this volume's file, and make it the boot disk.
+    Rebuild(Uuid),
     /// Fetch the image for the CD drive.
     Iso(Uuid),
     ChangeCdrom(Option<Uuid>),
@@ -135,6 +139,7 @@ impl Step {
                 | Self::ReleasePort(_)
                 | Self::Seed
                 | Self::Iso(_)
+                | Self::FetchForRebuild(_)
                 | Self::RedirectCopies
         )
     }
@@ -160,7 +165,8 @@ pub(super) fn next(instance: Option<&Instance>, observed: &ObservedState, now: I
     // A restore comes before a move, because the destination takes it for completed.
     let is_moving = record.destination.is_some() && pending_restore(instance, observed).is_none();
     match &observed.run {
-        Some(run) if record.is_going || run.epoch != record.epoch => single(Step::SwitchOff),
+        Some(run) if run.epoch != record.epoch => single(Step::SwitchOff),
+        Some(run) if record.is_going => plan_last_shutdown(instance, observed, run, now),
         None if record.is_going => plan_deletion(instance, observed),
         Some(run) if run.is_departing => single(Step::SettleMigration),
         Some(run) if run.awaited_migration.is_some() => moves::plan_activation(record, observed, run),
@@ -215,6 +221,23 @@ fn plan_cleanup(observed: &ObservedState) -> Next {
     }
 }
 
+/// Plans for a running instance that is being deleted. Its guest may finish writing the volumes that stay.
+fn plan_last_shutdown(instance: &Instance, observed: &ObservedState, run: &Run, now: Instant) -> Next {
+    let can_write = !run.is_departing && run.awaited_migration.is_none() && !run.is_unbootable;
+    if !can_write || !instance.record().has_lasting_volumes() {
+        return single(Step::SwitchOff);
+    }
+    batch(observed.replication.blocking_steps(instance, run))
+        .unwrap_or_else(|| plan_shutdown(instance, observed, run, now))
+}
+
+/// Returns the next step of a pending rebuild.
+fn rebuild_step(record: &InstanceRecord, observed: &ObservedState) -> Option<Step> {
+    let volume = record.rebuild.as_ref()?.volume;
+    let fetch = Step::FetchForRebuild(volume);
+    Some(if observed.completed_steps.contains(&fetch) { Step::Rebuild(volume) } else { fetch })
+}
+
 /// Plans for a stopped instance that is being deleted.
 fn plan_deletion(instance: &Instance, observed: &ObservedState) -> Next {
     let disks = instance.record().disks.iter().map(|disk| Step::LeaveDisk(disk.volume));
@@ -235,9 +258,20 @@ fn plan_running(instance: &Instance, observed: &ObservedState, run: &Run, now: I
     if let Some(steps) = batch(snapshot_steps(instance, observed)) {
         return steps;
     }
-    let needs_restart = run.restarts != record.restarts;
+    // A restore of the metadata can bring back the boot disk from before a rebuild.
+    let needs_restart = run.restarts != record.restarts
+        || record.own_boot_disk().is_some_and(|disk| !run.disks.contains(&disk));
     if record.power == Power::Off || needs_restart || pending_restore(instance, observed).is_some() {
         return plan_shutdown(instance, observed, run, now);
+    }
+    match rebuild_step(record, observed) {
+        // A guest that was paused for its replicas must not wait for the download.
+        Some(Step::FetchForRebuild(_))
+            if record.power == Power::Running && run.is_paused && !run.has_io_error => {}
+        Some(step @ Step::FetchForRebuild(_)) => return single(step),
+        Some(_) if run.is_unbootable => return single(Step::SwitchOff),
+        Some(_) => return plan_shutdown(instance, observed, run, now),
+        None => {}
     }
     if run.is_leased && !record.recovers {
         return single(Step::SettleLease);
@@ -312,6 +346,9 @@ fn plan_stopped(instance: &Instance, observed: &ObservedState, now: Instant) -> 
         let restores = restore.map(Step::Restore).into_iter().collect();
         let steps = if snapshots.is_empty() { restores } else { snapshots };
         return batch(disk_steps(instance, observed)).unwrap_or(Next::Do(steps));
+    }
+    if let Some(step) = rebuild_step(record, observed) {
+        return single(step);
     }
     if record.power == Power::Off
         || has_powered_itself_off(record, observed)

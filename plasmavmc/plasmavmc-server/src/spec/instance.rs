@@ -24,7 +24,7 @@ const MEMORY_MIB_DEFAULT: u32 = 1_024;
 pub(crate) const DISKS_MAX: usize = 16;
 /// The name of a public key that came with the request, and is no key pair.
 pub(crate) const LAUNCH_KEY: &str = "(launch)";
-const KEY_PAIRS_MAX: usize = 100;
+pub(crate) const KEY_PAIRS_MAX: usize = 100;
 const USER_DATA_BYTES_MAX: usize = 64 << 10;
 const TOKEN_BYTES_MAX: usize = 64;
 const TIMEOUT_S_MAX: u32 = 3_600;
@@ -122,6 +122,7 @@ fn blank() -> InstanceRecord {
         backup_schedule: None,
         stamp: Stamp::default(),
         handover: None,
+        rebuild: None,
     }
 }
 
@@ -179,7 +180,7 @@ fn validate_memory(requested: u32, image: Option<&ImageRecord>) -> Result<u32, I
 }
 
 /// Checks the size of user data and encodes it as Base64. Errors omit the content, which may contain secrets.
-fn encode_user_data(requested: &[u8]) -> Result<String, InvalidField> {
+pub(crate) fn encode_user_data(requested: &[u8]) -> Result<String, InvalidField> {
     if requested.len() > USER_DATA_BYTES_MAX {
         let found = format!("{} bytes", requested.len());
         return Err(InvalidField::new("user_data", found, format!("at most {USER_DATA_BYTES_MAX} bytes")));

@@ -29,7 +29,7 @@ pub(crate) fn new_key_pair(request: &ImportKeyPairRequest) -> Result<KeyPairReco
 }
 
 /// Validates a public key and normalizes it to an `authorized_keys` line without options.
-pub(super) fn normalize_public_key(text: &str) -> Result<String, InvalidField> {
+pub(crate) fn normalize_public_key(text: &str) -> Result<String, InvalidField> {
     let text = text.trim_start_matches('\u{feff}').trim();
     let key = &from_rfc_4716(text).unwrap_or_else(|| text.replace('\t', " "));
     // Never echo the input: a user who picks the wrong file sends the private key.

@@ -19,6 +19,7 @@ pub(crate) fn new_snapshot(request: &CreateSnapshotRequest) -> Result<SnapshotRe
         error: String::new(),
         quota_gib: None,
         is_temporary: false,
+        keys: None,
         stamp: Stamp::default(),
     })
 }

@@ -95,6 +95,7 @@ impl RequestedChange {
             ("stop", _) => Err("the guest is no longer running; start the instance instead"),
             ("restart", _) => Err("the guest is already shutting down, and will then be started again"),
             ("move", _) => Ok(CancelAction::CancelMove),
+            ("rebuild", _) => Err("the boot disk may already have been replaced"),
             ("delete", _) => Err("a deletion cannot be undone"),
             ("restore", _) => Err("partly restored disks are unusable; restore another snapshot instead"),
             _ => Err("the change completes too quickly to be cancelled; change the instance back instead"),

@@ -7,7 +7,7 @@ use prismnet_proto::v1::{
     AddRulesRequest, AddRulesResponse, CreateSecurityGroupRequest, DeleteRuleRequest, DeleteRuleResponse,
     DeleteSecurityGroupRequest, DeleteSecurityGroupResponse, Direction, GetRuleRequest,
     GetSecurityGroupRequest, ListRulesRequest, ListRulesResponse, ListSecurityGroupsRequest,
-    ListSecurityGroupsResponse, Rule, SecurityGroup, UpdateSecurityGroupRequest,
+    ListSecurityGroupsResponse, Rule, SecurityGroup, UpdateRuleRequest, UpdateSecurityGroupRequest,
     security_groups_server::SecurityGroups,
 };
 use tonic::{Code, Request, Response, Status};
@@ -16,7 +16,8 @@ use uuid::Uuid;
 use super::{Api, Caller, ResourceRef, require_spec, wire};
 use crate::{
     editor::{
-        AddRules, CreateDefaultGroup, CreateGroup, DeleteGroup, DeleteRule, EditError, Stored, UpdateGroup,
+        AddRules, CreateDefaultGroup, CreateGroup, DeleteGroup, DeleteRule, DescribeRule, EditError, Stored,
+        UpdateGroup,
     },
     metadata::{
         keys::{self, Kind},
@@ -214,6 +215,15 @@ impl SecurityGroups for Api {
         let result = photon_records::page_of_parts(self.editor.store(), &prefix, page, decode_rules).await;
         let Listed { items: rules, next_page_token } = result.map_err(EditError::from)?;
         Ok(Response::new(ListRulesResponse { rules, next_page_token }))
+    }
+
+    async fn update_rule(&self, request: Request<UpdateRuleRequest>) -> Result<Response<Rule>, Status> {
+        let caller = Caller::admit(&request, Action::Write)?;
+        let UpdateRuleRequest { project, rule, description } = request.into_inner();
+        let (group, stored) = self.find_rule(&caller, &project, &rule).await?;
+        let change = DescribeRule { group, id: stored.id, description: &description };
+        let (record, version) = self.editor.edit(&stored.project, &caller.author(), &change).await?;
+        Ok(Response::new(wire::rule(group, Stored { version, record, ..stored })))
     }
 
     async fn delete_rule(

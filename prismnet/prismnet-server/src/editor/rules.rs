@@ -50,6 +50,33 @@ impl Change for AddRules<'_> {
     }
 }
 
+/// Changes a rule's description.
+#[derive(Debug)]
+pub(crate) struct DescribeRule<'a> {
+    pub(crate) group: Uuid,
+    pub(crate) id: Uuid,
+    pub(crate) description: &'a str,
+}
+
+impl Change for DescribeRule<'_> {
+    type Output = RuleRecord;
+
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<RuleRecord, EditError> {
+        let description = photon_records::validation::validate_text("description", self.description)?;
+        for mut page in transaction.read_chains(self.group, vec![self.id]).await?.into_iter().flatten() {
+            let Some(rule) = page.record.rules.get_mut(&self.id) else { continue };
+            rule.description = description;
+            rule.stamp = transaction.restamp(&rule.stamp);
+            let rule = rule.clone();
+            page.record.versions.remove(&self.id);
+            transaction.touch::<GroupRecord>(Kind::Group, self.group).await?;
+            transaction.put_page(page)?;
+            return Ok(rule);
+        }
+        Err(EditError::Missing { kind: Kind::Rule, name_or_id: self.id.to_string() })
+    }
+}
+
 /// Deletes a rule.
 #[derive(Debug)]
 pub(crate) struct DeleteRule {

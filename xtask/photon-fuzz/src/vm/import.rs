@@ -13,7 +13,8 @@ mod proxmox;
 pub(crate) mod seeds;
 #[path = "../../../../photon/photon-cli/src/vm/import/vma.rs"]
 mod vma;
-#[path = "../../../../photon/photon-cli/src/vm/import/xml.rs"]
+#[path = "../../../../photon/photon-client/src/syntax/xml.rs"]
+#[expect(unreachable_pub, reason = "its own crate exports it")]
 mod xml;
 
 use std::{

@@ -1,9 +1,10 @@
 //! Copies bucket settings, whose documents mean the same on both sides.
 
 use lightningstor_client::{S3, S3Error};
+use photon_client::storage::policy::public_access;
 
 use super::route::Route;
-use crate::storage::{policy::public_access, progress::Progress};
+use crate::storage::progress::Progress;
 
 /// The S3 subresource name and display name of each setting.
 const SETTINGS: [(&str, &str); 4] =

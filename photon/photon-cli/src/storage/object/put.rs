@@ -9,11 +9,11 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::HeaderMap;
 use indicatif::HumanBytes;
 use lightningstor_client::{ObjectRef, S3, S3Error};
+use photon_client::storage::content_type;
 use photon_runtime::operator::Misuse;
 use tokio::{fs::File, io::AsyncReadExt as _};
 
 use super::{
-    content_type,
     files::{self, Source},
     names,
 };

@@ -5,10 +5,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result, bail, ensure};
 use plasmavmc_proto::v1::{Firmware, ImageFormat, ImportDisk};
 
-use super::{
-    guest::{Guest, Nic, parse_mac, single_line},
-    xml::Element,
-};
+use super::guest::{Guest, Nic, parse_mac, single_line};
+use super::xml::Element;
 
 // The resource types of CIM_ResourceAllocationSettingData.
 const CPU: &str = "3";

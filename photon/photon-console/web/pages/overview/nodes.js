@@ -15,6 +15,7 @@ const INSPECTED_NODES_MAX = 16;
 const INSPECTION_TIMEOUT_MS = 4000;
 /** Problems whose subject is PROJECT/NAME, which a user may name like a node. */
 const RESOURCE_KINDS = [
+  "access-key",
   "address-pool",
   "broken-reference",
   "certificate-renewal",

@@ -20,6 +20,12 @@ import { replicationState } from "../storage/settings.js";
 const RECENT_CHANGES = 5;
 const RECENT_ENTRIES = 50;
 const CHECKED_BALANCERS_MAX = 25;
+/** The resources that a problem explains, so that they need no second entry. */
+const PROBLEM_KINDS = new Map([
+  ["instance-failed", "instance"],
+  ["site-down", "load balancer"],
+]);
+const DEFAULT_VOLUME_GIB = 2 ** 20;
 const QUOTA_TILES = { cpus: "vCPUs", memory_mib: "Memory", volume_gib: "Volume space" };
 
 /** @typedef {{id: string, name: string, kind: string, path: string, state: Content}} Resource */
@@ -41,7 +47,9 @@ async function listZones() {
 const quotaTiles = ({ stocks }) =>
   Object.entries(QUOTA_TILES).map(([resource, title]) => {
     const quota = stocks.find((stock) => stock.resource === resource);
-    return quota && card(title, quotaUsage(quota));
+    // No cloud reaches the default quota of 1 PiB, so it would only distract.
+    const isDistant = resource === "volume_gib" && Number(quota?.limit) >= DEFAULT_VOLUME_GIB;
+    return quota && card(title, quotaUsage(isDistant ? { ...quota, limit: undefined } : quota));
   });
 
 const tiles = () => [
@@ -82,7 +90,10 @@ async function check(kind, path, rows, stateOf) {
   }
 }
 
+const loadProblems = async () => (await cloud.call("ProjectProblems/ListProjectProblems", { project: requestProject() })).problems;
+
 async function loadUnhealthy() {
+  const problems = loadProblems().catch(() => []);
   const results = await Promise.allSettled([
     check("instance", "instances/instance", vm.list("Instances/ListInstances"), instanceState),
     check("load balancer", "balancers/balancer", lb.list("LoadBalancers/ListLoadBalancers"), balancerState),
@@ -90,8 +101,10 @@ async function loadUnhealthy() {
     check("bucket", "storage/bucket", listBuckets(), replicationState),
   ]);
   const resources = results.flatMap((result) => (result.status === "fulfilled" ? result.value : []));
+  const reported = new Set((await problems).map(({ kind, subject }) => `${PROBLEM_KINDS.get(kind)} ${subject.split("/").at(-1)}`));
+  const unreported = resources.filter(({ kind, name }) => !reported.has(`${kind} ${name}`));
   return {
-    rows: resources.filter(({ state }) => toneOf(state) === "bad" || toneOf(state) === "warn"),
+    rows: unreported.filter(({ state }) => toneOf(state) === "bad" || toneOf(state) === "warn"),
     warnings: results.flatMap((result) => (result.status === "rejected" ? result.reason.message : [])),
   };
 }
@@ -109,8 +122,8 @@ const attentionTable = () =>
 
 const problemTable = () =>
   live(
-    () => cloud.call("ProjectProblems/ListProjectProblems", { project: requestProject() }),
-    ({ problems }) =>
+    loadProblems,
+    (problems) =>
       problems.length > 0 &&
       table(problems, {
         noun: "findings",

@@ -1,11 +1,15 @@
 //! Restores one instance or detached volume from its description. Like an import, this reserves nothing
 //! while the disks arrive, so an interrupted restore needs no cleanup.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures::FutureExt as _;
 use photon_runtime::{advice::invalid_field, errors::chain};
 use plasmavmc_proto::v1::{RestoreOutcome, RestoreSpec};
+use tokio::time::timeout;
 use tonic::Status;
 use uuid::Uuid;
 
@@ -13,17 +17,25 @@ use super::{Api, Caller, Messages, NewDisk, StagedDisks, parse_id, unknown_disk}
 use crate::{
     api::failure::may_have_happened,
     backups::{Description, access_keys, restored_volume_id},
-    editor::{Author, EditError, Editor, RestoreArchived, Restored},
-    metadata::{cleanups::Cleanup, keys::Kind, records::VolumeRecord},
+    editor::{Author, EditError, Editor, PowerAction, RestoreArchived, Restored, SetPower},
+    metadata::{
+        cleanups::Cleanup,
+        keys::Kind,
+        records::{InstanceRecord, Power, VolumeRecord},
+    },
     networks::SavedPort,
     spec::ImportedVolume,
 };
+
+/// The time for a node to begin a shutdown and to report its end.
+const SHUTDOWN_MARGIN: Duration = Duration::from_secs(10);
 
 /// A restore that could be committed now.
 pub(super) struct RestorePlan {
     change: RestoreArchived,
     /// The ports to create.
     ports: Vec<SavedPort>,
+    keeps_volumes: bool,
     pub(super) outcome: RestoreOutcome,
 }
 
@@ -92,11 +104,11 @@ impl Api {
             change.volumes.values_mut().for_each(|volume| volume.record.pool.clear());
             result = self.editor.dry_run(&project, author, &change).await;
         }
-        let Restored { node, notes: differences } = result?;
+        let Restored { node, notes: differences, keeps_volumes } = result?;
         notes.extend(differences);
         let outcome =
             RestoreOutcome { node, replaces, notes, operation: None, project_id: project, access_keys };
-        Ok(Box::new(RestorePlan { change, ports, outcome }))
+        Ok(Box::new(RestorePlan { change, ports, keeps_volumes, outcome }))
     }
 
     /// Returns the saved instance if it exists, or else the one that has its name.
@@ -146,6 +158,7 @@ impl Api {
         let project = plan.outcome.project_id.clone();
         let id = plan.change.id;
         let has_ports = !plan.ports.is_empty();
+        let has_stopped = plan.keeps_volumes && self.shut_down(&project, &author, id).boxed().await?;
         let restore = async |editor: Editor| {
             self.restore_ports(&mut plan).await?;
             if let Err(status) = staged.publish(self.local_node()?.volumes()).await {
@@ -160,12 +173,19 @@ impl Api {
             }
             Ok(())
         };
-        if has_ports {
+        let result = if has_ports {
             let subject = format!("the restore of instance {id}");
-            self.undoing_failure(&project, &subject, Cleanup::UnusedPorts { instance: id }, restore).await?;
+            self.undoing_failure(&project, &subject, Cleanup::UnusedPorts { instance: id }, restore).await
         } else {
-            restore(self.editor.clone()).await?;
+            restore(self.editor.clone()).await
+        };
+        if has_stopped
+            && let Err(error) =
+                self.editor.edit(&project, &author, &SetPower { id, action: PowerAction::Start }).await
+        {
+            plan.outcome.notes.push(format!("it is off, because it could not be started again: {error}"));
         }
+        result?;
         self.networks.finish_ports(&project, &plan.ports, &plan.change.nics, &mut plan.outcome.notes).await;
         if plan.change.saved.instance.is_some() {
             let stored = self.editor.get(Kind::Instance, &project, id).await?;
@@ -174,8 +194,28 @@ impl Api {
         Ok(plan.outcome)
     }
 
+    /// Lets a guest write its volumes. Returns whether it was running. The restore powers off one that takes longer.
+    async fn shut_down(&self, project: &str, author: &Author, id: Uuid) -> Result<bool, Status> {
+        let record = self.editor.get::<InstanceRecord>(Kind::Instance, project, id).await?.record;
+        if record.power == Power::Off {
+            return Ok(false);
+        }
+        let timeout_s = record.lifecycle.shutdown_timeout_s;
+        let mut changes = self.guests.changes();
+        let stop = SetPower { id, action: PowerAction::Stop { timeout_s } };
+        let (record, _) = self.editor.edit(project, author, &stop).await?;
+        let stopped = async {
+            while let Ok(observation) = self.guests.observe().await
+                && observation.instance_status(id, &record).generation < record.generation
+                && changes.changed().await.is_ok()
+            {}
+        };
+        timeout(Duration::from_secs(timeout_s.into()) + SHUTDOWN_MARGIN, stopped).await.ok();
+        Ok(true)
+    }
+
     async fn restore_ports(&self, plan: &mut RestorePlan) -> Result<(), Status> {
-        let RestorePlan { change, ports, outcome } = plan;
+        let RestorePlan { change, ports, outcome, .. } = plan;
         let Some(saved) = change.saved.instance.as_ref().filter(|_| !ports.is_empty()) else { return Ok(()) };
         let name = if change.new_name.is_empty() { &saved.first_boot.host_name } else { &change.new_name };
         change.nics = self.networks.recreate_ports(&outcome.project_id, change.id, name, &[], ports).await?;

@@ -2,6 +2,7 @@
 //!
 //! The instance may be a successor: a deployment has deleted the saved one, and created this one with its name. It
 //! keeps its ID and its ports, to which pools and floating IPs refer. The guest sees the saved ID and MAC addresses.
+//! An instance that was only rebuilt is no successor, as its volumes have never left it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +15,10 @@ use uuid::Uuid;
 use super::{RestoreArchived, Restored, restored_devices};
 use crate::{
     backups::{differences, serial_number},
-    editor::{EditError, attachments::ensure_not_moving, hardware::check_devices, transaction::Transaction},
+    editor::{
+        EditError, attachments::ensure_disks_settled, hardware::check_devices, rebuilds::outdate,
+        transaction::Transaction,
+    },
     hosts::check_node,
     metadata::{
         keys::Kind,
@@ -32,17 +36,19 @@ impl RestoreArchived {
         saved: &InstanceRecord,
     ) -> Result<Restored, EditError> {
         let (version, before) = transaction.instance(self.id).await?;
-        ensure_not_moving(&before)?;
+        ensure_disks_settled(&before)?;
         if !self.node.is_empty() && before.machine != self.node {
             return Err(EditError::Precondition("the instance has moved to another node; try again"));
         }
         let id_in_guest = saved.first_boot.id_in_guest(self.saved_id);
-        let is_successor = before.first_boot.id_in_guest(self.id) != id_in_guest;
+        let has_other_boot_disk = before.first_boot.id_in_guest(self.id) != id_in_guest;
+        let is_successor = has_other_boot_disk && self.id != self.saved_id;
         if is_successor && before.lifecycle.deletion_protection {
             return Err(EditError::protected(Kind::Instance, self.id, &before.name));
         }
         let mut record = before.clone();
         let replaced = give_up_disks(&mut record, saved, is_successor);
+        let keeps_volumes = !record.disks.is_empty() || !record.detaching.is_empty();
         let names = self.remove_volumes(transaction, &replaced, is_successor).await?;
         transaction.fail_snapshots(self.id, "its disks were replaced from a backup", |_, _| true).await?;
         let (disks, volumes) = self.add_volumes(transaction, saved, &record.name, &names).await?;
@@ -58,7 +64,7 @@ impl RestoreArchived {
         record.first_boot.cloud_init_id = Some(id_in_guest).filter(|id| *id != self.id);
         record.template = None;
         record.epoch += 1;
-        if is_successor {
+        if has_other_boot_disk {
             self.replace_image(transaction, &mut record, saved).await?;
         }
         transaction.require_new_settings(Some(&before), &record).await?;
@@ -72,12 +78,19 @@ impl RestoreArchived {
         check_devices(&record)?;
         transaction.suitable_nodes(Some(&record.machine), |host| check_node(&record, host)).await?;
         let record = transaction.bump_generation(self.id, version, record, "restore")?;
-        transaction.restore_mark(Kind::Instance, self.id, self.saved.declared.get(&self.saved_id))?;
+        let mark = match self.saved.declared.get(&self.saved_id) {
+            Some(mark) => Some(mark.clone()),
+            None => {
+                let current = transaction.mark(Kind::Instance, self.id).await?;
+                current.map(|mark| outdate(mark, &before, record.image, &record.first_boot))
+            }
+        };
+        transaction.restore_mark(Kind::Instance, self.id, mark.as_ref())?;
         let mut notes = differences(&self.saved, Some(&record), &volumes);
         if !record.nics.iter().map(addressing).eq(saved.nics.iter().map(addressing)) {
             notes.push("it keeps its current networks and IP addresses".to_owned());
         }
-        Ok(Restored { node: record.machine, notes })
+        Ok(Restored { node: record.machine, notes, keeps_volumes })
     }
 
     /// Returns the names of the removed volumes.

@@ -44,7 +44,7 @@ free_port() {
 }
 strand_pool() {
     photon lb address-pool create stranded --range 192.168.1.240-192.168.1.240 --interface eth7
-    photon lb create stranded --address-pool stranded
+    photon lb create stranded --address-pool stranded --listen 8084 --member 192.168.1.20:80 --no-wait
 }
 open_ports() {
     eventually doctor_says 'map(select(.check == "public-port").subject)

@@ -96,6 +96,7 @@ if [ -x /programs/dropbear ]; then
     mkdir -p /etc/dropbear /home/debian
     printf '%s\n' root:x:0:0::/root:/bin/sh debian:x:1000:1000::/home/debian:/bin/sh > /etc/passwd
     cp -r /root/.ssh /home/debian
+    chown -R 1000:1000 /home/debian
     echo 'Please login as the user "debian" rather than the user "root".' > /etc/not-root
     sed -i 's|^|command="cat /etc/not-root; sleep 10; exit 142" |' /root/.ssh/authorized_keys
     /programs/dropbear -R -s
