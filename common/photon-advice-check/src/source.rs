@@ -27,6 +27,7 @@ const CLIENTS: [(&str, &[&str]); 3] = [
             "photon/photon-cli/src",
             "photon/photon-backup/src",
             "photon/photon-client/src",
+            "photon/photon-project-file/src",
             "photon/photon-up/src",
             "flaredb/flaredb-client/src/commands",
             "common/photon-runtime/src/operator",

@@ -35,7 +35,7 @@ pub(super) async fn suspended(
             mark.file
         );
         let fix = format!("an admin keeps it working with: photon user hand-over {user} {id}");
-        problems.push(ResourceProblem::new("access-key", &record.project, id, message, fix));
+        problems.push(ResourceProblem::new("access-key", &record.project, &mark.name, message, fix));
     }
     Ok(problems)
 }

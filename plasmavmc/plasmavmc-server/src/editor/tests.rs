@@ -11,6 +11,7 @@ mod moves;
 mod nodes;
 mod pools;
 mod projects;
+mod rebuilds;
 mod recovery;
 mod removal;
 mod restores;

@@ -4,6 +4,7 @@ use anyhow::Result;
 
 use super::{
     Run,
+    one_cloud::build_image,
     scripts::{run_script, script},
 };
 
@@ -37,4 +38,23 @@ pub(super) async fn restored_instance_is_the_same_and_copies_are_not(run: Run) -
 
 pub(super) async fn deleted_project_is_restored_into_another(run: Run) -> Result<()> {
     script(run, "project_files/other_projects.sh").await
+}
+
+pub(super) async fn deployments_of_the_shop_cost_no_request(run: Run) -> Result<()> {
+    build_image(&run)?;
+    script(run, "project_files/deployments.sh").await
+}
+
+pub(super) async fn killed_deployment_leaves_no_member_drained(run: Run) -> Result<()> {
+    build_image(&run)?;
+    script(run, "project_files/killed_deployments.sh").await
+}
+
+pub(super) async fn rebuild_replaces_only_the_boot_disk(run: Run) -> Result<()> {
+    build_image(&run)?;
+    script(run, "project_files/rebuilds.sh").await
+}
+
+pub(super) async fn files_adopt_and_rename_resources(run: Run) -> Result<()> {
+    script(run, "project_files/takeovers.sh").await
 }

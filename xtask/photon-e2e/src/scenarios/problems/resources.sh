@@ -46,6 +46,16 @@ strand_pool() {
     photon lb address-pool create stranded --range 192.168.1.240-192.168.1.240 --interface eth7
     photon lb create stranded --address-pool stranded --listen 8084 --member 192.168.1.20:80 --no-wait
 }
+disable_deployer() {
+    local login
+    photon user create deployer > deployer.password
+    photon role grant editor --user deployer --project default
+    read -ra login <<< "$(photon login --print | sed 's/--token .*//')"
+    as deployer "${login[@]:1}" --user deployer < deployer.password
+    printf 'name = "keys"\naccess-key.uploads.secret-file = "uploads.json"\n' > keys.toml
+    eventually as deployer apply keys.toml --yes
+    photon user disable deployer
+}
 open_ports() {
     eventually doctor_says 'map(select(.check == "public-port").subject)
         | length == 3 and contains(["S3 on n2", "DNS on n2", "default/named"])'

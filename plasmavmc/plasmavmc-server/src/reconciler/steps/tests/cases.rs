@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     hypervisor::{GuestExit, MirrorState},
-    metadata::records::{Format, LiveMove, RestoreRecord},
+    metadata::records::{FirstBootRecord, Format, LiveMove, RebuildRecord, RestoreRecord},
     reconciler::run::Crash,
 };
 
@@ -89,6 +89,34 @@ fn power_button_is_pressed_until_shutdown_timeout() {
     assert_eq!(steps.len(), 6, "{steps:?}");
     assert!(steps[..5].iter().all(|step| *step == Step::PressPowerButton));
     assert_eq!((steps[5], now - start), (Step::SwitchOff, Duration::from_secs(5)));
+}
+
+#[test]
+fn deleted_guest_may_write_the_volumes_that_stay() {
+    let now = Instant::now();
+    let deleted = desired_instance(|record| {
+        record.is_going = true;
+        record.disks[0].ends_with_instance = false;
+    });
+
+    assert_eq!(next(Some(&deleted), &running(now), now), single(Step::PressPowerButton));
+}
+
+#[test]
+fn rebuild_fetches_its_image_before_the_guest_shuts_down() {
+    let now = Instant::now();
+    let mut observed = running(now);
+    let rebuilt = desired_instance(|record| {
+        record.rebuild = Some(Box::new(RebuildRecord::new(IMAGE, OTHER, FirstBootRecord::default(), None)));
+    });
+
+    for step in [Step::FetchForRebuild(OTHER), Step::PressPowerButton] {
+        assert_eq!(next(Some(&rebuilt), &observed, now), single(step));
+        simulate_step(&mut observed, step, Some(&rebuilt), now);
+    }
+    observed.on_guest_exit(GuestExit::SwitchedOff, (1, 0), now);
+
+    assert_eq!(next(Some(&rebuilt), &observed, now), single(Step::Rebuild(OTHER)));
 }
 
 #[test]
