@@ -122,18 +122,19 @@ pub async fn apply(
         let state = read_state(file, options, cloud).await?;
         ensure!(Plan::new(file, &state, options)?.fingerprint(project) == unchecked.0, conflict());
     }
-    if plan.takeovers.is_empty() {
+    if rollout.is_confirmed && plan.takeovers.is_empty() {
         run::run(&plan, rollout, cloud).await?;
     } else {
         Box::pin(takeover::run(&plan.takeovers, file, cloud)).await?;
-        Box::pin(run_after_takeovers(&plan, (options, &unchecked.1), rollout, cloud)).await?;
+        Box::pin(plan_again_and_run(&plan, (options, &unchecked.1), rollout, cloud)).await?;
     }
     remark(&format!("applied {}", file.path.display()));
     Ok(())
 }
 
-/// Plans again, because the takeovers have changed versions and names. The steps must be the ones shown.
-async fn run_after_takeovers(
+/// Takeovers change versions and names, and the members' health may change while the user is asked. The steps must
+/// be the ones shown.
+async fn plan_again_and_run(
     shown: &Plan<'_>,
     (options, steps_fingerprint): (&Options, &str),
     rollout: &Rollout,
@@ -148,9 +149,7 @@ async fn run_after_takeovers(
     }
     ensure!(
         plan.steps_fingerprint(&cloud.project.id) == steps_fingerprint,
-        Status::aborted(
-            "the resources were taken over, but the project has changed since the plan was shown"
-        )
+        Status::aborted("the project has changed since the plan was shown; no step was taken")
     );
     check::check(&mut plan, cloud).await?;
     run::run(&plan, rollout, cloud).await

@@ -27,6 +27,8 @@ pub(crate) struct Member {
     /// The API's resource.
     pub(crate) row: Value,
     pub(crate) is_healthy: bool,
+    /// A node has yet to check it, and may give it requests meanwhile.
+    pub(crate) is_pending: bool,
 }
 
 impl Member {
@@ -39,8 +41,9 @@ impl Member {
         self.row["drained_by"].text()
     }
 
+    /// Whether clients may depend on it.
     pub(crate) fn is_serving(&self) -> bool {
-        self.is_healthy && self.drained_by().is_empty()
+        (self.is_healthy || self.is_pending) && self.drained_by().is_empty()
     }
 
     /// Whether its requests go to the instance with this row.
@@ -88,5 +91,5 @@ fn member(status: &Value) -> Option<Member> {
         "" => status["findings"].items().iter().any(|finding| finding["gets_traffic"] == true),
         health => health == "healthy",
     };
-    Some(Member { row, is_healthy })
+    Some(Member { row, is_healthy, is_pending: status["health"] == "pending" })
 }

@@ -40,7 +40,8 @@ impl Listing {
             if let Some(kind) = kinds::find(kind).filter(|_| row["declared"].is_null()) {
                 row["declared"] = self.declaration(kind.declared_as, &id).clone();
             }
-            if row["name"].is_null() {
+            // The API's name of a key lacks the instance that has this copy.
+            if row["name"].is_null() || kind == "access-key" {
                 row["name"] = row["declared"]["name"].clone();
             }
             // The compatible APIs allow resources without a name, and several of one name.

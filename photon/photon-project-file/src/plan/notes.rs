@@ -17,6 +17,8 @@ use crate::{
 
 /// How many of one resource's parts a note names.
 const PARTS_MAX: usize = 10;
+/// The rule that comes with a default network.
+const SSH_FROM_HOSTS: &str = "tcp:22 from hosts";
 
 impl Plan<'_> {
     pub(super) fn add_notes(&mut self) {
@@ -47,7 +49,7 @@ impl Plan<'_> {
             };
             let is_given = id.kind == "rule"
                 && id.parent == "default"
-                && [EGRESS, DEFAULT_INGRESS].concat().contains(&&*id.name);
+                && [&EGRESS[..], &DEFAULT_INGRESS, &[SSH_FROM_HOSTS]].concat().contains(&&*id.name);
             if observed.file != self.file.name
                 && !is_given
                 && id.kind != "object"

@@ -128,7 +128,7 @@ impl<'a> Plan<'a> {
             Stage::Leaving
         } else if members.iter().any(|member| self.file.is_named(member.drained_by())) {
             Stage::Drained
-        } else if members.iter().any(|member| member.is_healthy) {
+        } else if members.iter().any(|member| member.is_healthy || member.is_pending) {
             Stage::Serving
         } else {
             Stage::Failing

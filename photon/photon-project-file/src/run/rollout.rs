@@ -237,7 +237,7 @@ impl<'a> Turns<'a> {
         for member in
             pool.members.iter().filter(|member| member.is_serving() && !member.leads_to(&live.instance))
         {
-            if self.check(pool, member).await?.is_none() {
+            if member.is_healthy && self.check(pool, member).await?.is_none() {
                 return Ok(true);
             }
         }

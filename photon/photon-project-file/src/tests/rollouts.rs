@@ -16,11 +16,12 @@ const BALANCER: &str = "[placement-group.g]\n[load-balancer.l]\nlisten = 80\nmem
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Health {
     Healthy,
+    Pending,
     Failing,
     Drained,
 }
 
-use Health::{Drained, Failing, Healthy};
+use Health::{Drained, Failing, Healthy, Pending};
 
 /// Describes instances, each with the release of its script.
 fn tables(instances: &[(&str, u32)]) -> String {
@@ -38,7 +39,7 @@ fn running(instances: &[(&str, u32, Health)]) -> State {
         state.resources.get_mut(&Id::new("instance", name)).unwrap().row = json!({ "id": name });
         let drained_by = if *health == Drained { "shop" } else { "" };
         let row = json!({ "id": format!("member-{name}"), "instance_id": name, "drained_by": drained_by });
-        pool.members.push(Member { row, is_healthy: *health == Healthy });
+        pool.members.push(Member { row, is_healthy: *health == Healthy, is_pending: *health == Pending });
     }
     state.pools.push(pool);
     state
@@ -116,7 +117,7 @@ proptest! {
 
     #[test]
     fn healthy_instance_is_taken_only_after_every_earlier_change_is_checked(
-        instances in prop::array::uniform4((1..3_u32, prop::sample::select(&[Healthy, Failing, Drained][..]))),
+        instances in prop::array::uniform4((1..3_u32, prop::sample::select(&[Healthy, Pending, Failing, Drained][..]))),
     ) {
         let names = ["a", "b", "c", "d"];
         let instances: Vec<_> =
@@ -134,7 +135,7 @@ proptest! {
                 unchecked.retain(|other| *other != name);
                 continue;
             }
-            if instances.iter().any(|(other, _, health)| *other == name && *health == Healthy) {
+            if instances.iter().any(|(other, _, health)| *other == name && [Healthy, Pending].contains(health)) {
                 prop_assert!(step.drains && unchecked.is_empty(), "{name} is taken before {unchecked:?}");
             }
             unchecked.push(name);

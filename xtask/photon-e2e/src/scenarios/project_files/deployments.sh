@@ -25,7 +25,7 @@ start_customer
 
 echo '== A new script' >&2
 release second
-refused '--allow-destroy instance.web-1 --allow-destroy instance.web-2' photon apply shop.toml --yes
+refused '--allow-destroy instance.web-1' photon apply shop.toml --yes
 deploy
 serves second web-1 web-2
 no_request_failed
@@ -54,7 +54,7 @@ prints "$before" identities
 no_request_failed
 
 echo '== A script that never serves' >&2
-printf '#!/bin/sh\necho the script is broken\n' > user-data.sh
+printf '#!/bin/sh\nwhile echo the script is broken; do sleep 1; done\n' > user-data.sh
 plan
 refused 'the deployment has stopped' apply --health-timeout 30s
 prints '| the script is broken' cat refusal.log

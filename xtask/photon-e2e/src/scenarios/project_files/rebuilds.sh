@@ -63,10 +63,11 @@ prints "$boot" boot_id
 echo '== What refers to the instance' >&2
 inside web 'mkdosfs /dev/vdb; mount /dev/vda /disk; touch /disk/old-disk; umount /disk'
 photon vm volume resize "$(of web '.volumes[0].volume_id')" 128M
+photon net group allow default tcp:80
 photon net forward add web 2525:80
 photon lb create front --listen 8181 --member instance:web:80
 photon vm backup schedule web --every 1d --keep 7
-photon vm snapshot create web --name before
+photon vm snapshot create web before
 mkdir nas
 echo 'correct horse battery' > passphrase
 photon backup target add nas "$PWD/nas" --passphrase-file passphrase --data n1
@@ -110,7 +111,7 @@ echo '== The command' >&2
 printf '#!/bin/sh\necho manual > /release\n' > manual.sh
 photon vm rebuild web --user-data manual.sh --yes
 eventually prints manual inside web 'cat /release'
-differs 'user-data = (new content)'
+differs 'user-data = "(new content)"'
 photon apply app.toml --yes --allow-destroy instance.web
 
 echo '== A new instance, for a change that a rebuild cannot make' >&2
