@@ -18,7 +18,7 @@ fn changes(step: &Step<'_>) -> Vec<(&'static str, Value, Value)> {
         Some(_) => (field.key, Value::Null, "(new content)".into()),
         None => (field.key, old.clone(), new.clone()),
     };
-    if step.current.is_some() {
+    if step.current.is_some() || step.is_check {
         let changed = step.changes.iter().map(|change| format_value(change.field, &change.old, &change.new));
         let kept = step.resource.kind.fields.iter();
         let kept =

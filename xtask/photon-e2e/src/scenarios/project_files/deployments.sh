@@ -7,8 +7,7 @@ identities() { photon -o json vm list | jq -c 'map([.name, .id, .interfaces[0].m
 # stops TEXT [OPTIONS]: two runs in a row fail with TEXT.
 stops() {
     for _ in 1 2; do
-        plan
-        refused "$1" apply "${@:2}"
+        refused "$1" photon apply shop.toml --prune --yes --allow-destroy=instance.web-{1,2} "${@:2}"
         visit
     done
 }
