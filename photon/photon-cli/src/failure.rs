@@ -104,7 +104,7 @@ fn next_step(error: &anyhow::Error, is_dns_command: bool) -> Option<&'static str
             "ask an operator with the admin role, or use another context: photon context use NAME"
         }
         Code::Unavailable if error.is::<GuestSilent>() => {
-            "if the guest is still booting, give it more time with --wait; see its console: photon vm logs INSTANCE"
+            "see whether it is still booting: photon vm logs INSTANCE; to give it more time: photon vm ssh INSTANCE --wait 10m"
         }
         Code::Unavailable => "see which process is not ready and why: photon status",
         Code::DeadlineExceeded | Code::Cancelled => {

@@ -118,7 +118,7 @@ async fn rpcs_reject_unknown_tokens_and_writes_by_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 63, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 65, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         node.assert_requires_token(&path).await;
@@ -149,6 +149,7 @@ async fn rpcs_reject_unknown_tokens_and_writes_by_viewers() {
             | "ListPolicies"
             | "ListAccessRules"
             | "GetMember"
+            | "CheckMember"
             | "ListMembers" => Code::InvalidArgument,
             _ => Code::PermissionDenied,
         };

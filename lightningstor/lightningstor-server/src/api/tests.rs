@@ -106,8 +106,8 @@ async fn rpcs_require_authentication_and_viewers_only_read() {
         node.assert_requires_token(&path).await;
         let expected = match rpc.method.as_str() {
             "ListAccessKeys" | "ListBuckets" | "GetProject" | "GetBudget" | "ListWebhooks" => Code::Ok,
-            // Viewers may delete their own read-only keys, so the key is looked up first.
-            "DeleteAccessKey" => Code::NotFound,
+            // Viewers may change and delete their own read-only keys, so the key is looked up first.
+            "UpdateAccessKey" | "DeleteAccessKey" => Code::NotFound,
             _ => Code::PermissionDenied,
         };
         assert_eq!(node.code(&path, Some(viewer)).await, expected, "{path}");

@@ -30,9 +30,9 @@ impl Api {
         let credentials = PeerCredentials::from_request(&request);
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdateInstanceKeysRequest { project, instance, keys } = request.into_inner();
+        let stored: Stored<InstanceRecord> = self.get(&caller, &project, (Kind::Instance, &instance)).await?;
         let keys =
             keys.ok_or_else(|| invalid_field("keys", "expected all keys that the instance should have"))?;
-        let stored: Stored<InstanceRecord> = self.get(&caller, &project, (Kind::Instance, &instance)).await?;
         let Stored { project, id, record: before, .. } = stored.clone();
         let change = SetInstanceKeys { id, keys: &keys, before: &before };
         let author = caller.author();

@@ -52,7 +52,7 @@ async fn every_rpc_requires_authentication_and_viewers_cannot_write() {
     let server = TestServer::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 96, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 98, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         server.assert_requires_token(&path).await;

@@ -260,7 +260,7 @@ fn plan_running(instance: &Instance, observed: &ObservedState, run: &Run, now: I
     }
     // A restore of the metadata can bring back the boot disk from before a rebuild.
     let needs_restart = run.restarts != record.restarts
-        || record.own_boot_disk().is_some_and(|disk| !run.disks.contains(&disk));
+        || record.own_boot_disk().is_some_and(|disk| !run.disks.is_empty() && !run.disks.contains(&disk));
     if record.power == Power::Off || needs_restart || pending_restore(instance, observed).is_some() {
         return plan_shutdown(instance, observed, run, now);
     }

@@ -114,7 +114,7 @@ async fn all_rpcs_require_token_and_viewers_cannot_write() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 72, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 73, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         node.assert_requires_token(&path).await;

@@ -25,7 +25,9 @@ async fn old_disk_stays_until_the_node_has_made_the_new_one() {
     let cloud = Cloud::new(&["host-1"]).await;
     let editor = cloud.editor();
     create_debian_image(&editor, "shop").await;
-    let (id, _) = launch_ok(&editor, "shop", &from_image("debian")).await;
+    let (id, launched) = launch_ok(&editor, "shop", &from_image("debian")).await;
+    let placement = SetVolumeNode { id: launched.disks[0].volume, node: launched.machine };
+    edit(&editor, "shop", &placement).await.unwrap();
     let request = CreateVolumeRequest { size_bytes: GIB, ..CreateVolumeRequest::default() };
     let (data, _) = edit(&editor, "shop", &CreateVolume { request: &request }).await.unwrap();
     edit(&editor, "shop", &AttachVolume { device: String::new(), id, volume: data }).await.unwrap();

@@ -202,12 +202,11 @@ impl World {
             protected.iter().all(|(id, target)| moved.get(id) == Some(target)),
             "{protected:?}, {moved:?}"
         );
-        if !unprotected.is_empty() {
+        for (id, record) in &unprotected {
+            // An attempt moves a replica, which would free its space for the next instance.
             let world = self.copy().await;
             world.lose(node, &Vec::from_iter(unprotected.keys().copied())).await;
-            for (id, record) in &unprotected {
-                assert!(!world.could_start_elsewhere(*id, record).await, "{:?}", self.protection(*id).await);
-            }
+            assert!(!world.could_start_elsewhere(*id, record).await, "{:?}", self.protection(*id).await);
         }
         [protected.len(), unprotected.len()]
     }
