@@ -8,7 +8,7 @@ accounts=${1:-/etc/passwd}
 changes=$(cat)
 
 # Prints the edited file. Exits with 3 if the file has none of the keys.
-# shellcheck disable=SC2016 # The variables are awk's.
+# shellcheck disable=SC2016,SC2089 # This is awk's program.
 EDIT='
 FILENAME != file {
     blob = $1 == "add" ? $3 : $2
@@ -51,6 +51,7 @@ else
     rm "$file.new"
     [ "$status" = 3 ]
 fi'
+# shellcheck disable=SC2090 # It is passed as one argument.
 export EDIT
 
 # edit USER UID HOME IS_DEFAULT

@@ -28,6 +28,7 @@ plan() {
     mapfile -t consent < <(jq -r '.steps[] | select(.loses) | "--allow-destroy=" + .resource' plan.json)
     jq -e '.steps | all(.interrupts == [])' plan.json
 }
+# shellcheck disable=SC2120 # Other scripts pass options.
 apply() { photon apply shop.toml --prune --yes "${consent[@]}" "$@"; }
 
 drained() { photon -o json lb member list shop.example.org | jq -r 'map(select(.drained_by != "")) | length'; }
