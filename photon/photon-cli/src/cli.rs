@@ -8,7 +8,7 @@ use photon_runtime::operator::{Shell, completions, manual};
 use photon_up::{Options, Servers, UnitEvent};
 
 use crate::{
-    audit, cluster, console, context,
+    app, audit, cluster, console, context,
     convention::{self, duration},
     db, dns, doctor, image, lb, login, migrate, net, node, notify,
     outcome::report,
@@ -252,6 +252,9 @@ enum Command {
     /// Manage instances (virtual machines): launch, inspect, stop and delete.
     #[command(after_help = VM_EXAMPLES)]
     Vm(Box<vm::Vm>),
+    /// Manage the Compose applications of project files.
+    #[command(subcommand, after_help = app::EXAMPLES)]
+    App(app::Command),
     /// Manage instance images.
     #[command(after_help = IMAGE_EXAMPLES)]
     Image(Box<image::Image>),
@@ -332,6 +335,7 @@ impl Command {
                 | Command::Lb(_)
                 | Command::Net(_)
                 | Command::Vm(_)
+                | Command::App(_)
                 | Command::Image(_)
                 | Command::ProjectFile(_)
                 | Command::Node(_)
@@ -391,6 +395,9 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         Command::Lb(lb) => block_on(lb::run(*lb, cli.context.as_deref(), cli.output, cli.timeout_s)),
         Command::Net(net) => block_on(net::run(*net, cli.context.as_deref(), cli.output, cli.timeout_s)),
         Command::Vm(vm) => block_on(vm::run(*vm, cli.context.as_deref(), cli.output, cli.timeout_s)),
+        Command::App(command) => {
+            block_on(app::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
+        }
         Command::Image(image) => {
             block_on(image::run(*image, cli.context.as_deref(), cli.output, cli.timeout_s))
         }

@@ -7,6 +7,7 @@
 //! [`cli`] defines the top-level commands, and each service has its own module. [`convention`] has the rules
 //! that all commands share, and [`selection`] decides their project.
 
+mod app;
 mod audit;
 mod cli;
 mod cluster;

@@ -76,6 +76,9 @@ pub(crate) struct Input {
     /// Change only this resource and what it needs, e.g. instance.web-1. Repeatable.
     #[arg(long, value_name = "RESOURCE")]
     only: Vec<String>,
+    /// Deploy applications whose files have not changed too, if the tags of their images have moved.
+    #[arg(long)]
+    pull: bool,
 }
 
 #[derive(Debug, Args)]
@@ -108,7 +111,7 @@ fn variable(text: &str) -> Result<(String, String), &'static str> {
 
 impl Input {
     fn options(&self) -> Options {
-        Options { prunes: self.prune, adopts: self.adopt, only: self.only.clone() }
+        Options { prunes: self.prune, adopts: self.adopt, only: self.only.clone(), pulls: self.pull }
     }
 }
 

@@ -12,7 +12,7 @@ mod exec;
 mod group;
 mod hardware;
 pub(crate) mod import;
-mod instance;
+pub(crate) mod instance;
 mod key;
 mod launch;
 mod lifecycle;

@@ -10,7 +10,13 @@ use photon_runtime::output::{Output, Row, line};
 use serde::Serialize;
 use tonic::Code;
 
-use crate::{connect::FiberLb, failure::ProgramExit, selection};
+use crate::{
+    app,
+    connect::{FiberLb, PlasmaVmc},
+    failure::ProgramExit,
+    selection,
+    service::Session,
+};
 
 pub(crate) const EXAMPLES: &str = "Examples:
   photon why https://shop.example/cart
@@ -83,12 +89,17 @@ pub(crate) async fn run(args: Why, context: Option<&str>, output: Output, timeou
         }
         result => result.context("FiberLB could not check the request")?.into_inner(),
     };
-    let report = Report {
+    let mut report = Report {
         url: response.url,
         is_served: response.is_served,
         cause: response.cause.map(StepRow::from),
         steps: response.steps.into_iter().map(StepRow::from).collect(),
     };
+    let project = selection::project().unwrap_or_default();
+    if let Some(cause) = report.cause.as_mut().filter(|cause| cause.fix.is_empty()) {
+        // Only a hint, so a context without PlasmaVMC is no error.
+        cause.fix = app_hint(&report.steps, project, context, timeout_s).await.unwrap_or_default();
+    }
     match output {
         Output::Json => line(&serde_json::to_string_pretty(&report)?)?,
         Output::Table => {
@@ -98,6 +109,26 @@ pub(crate) async fn run(args: Why, context: Option<&str>, output: Output, timeou
     }
     ensure!(report.is_served, ProgramExit(1));
     Ok(())
+}
+
+/// Returns the command that shows the services, if the request leads to an application.
+async fn app_hint(
+    steps: &[StepRow],
+    project: String,
+    context: Option<&str>,
+    timeout_s: u64,
+) -> Option<String> {
+    let step = steps.iter().find(|step| step.layer == "instance")?;
+    let words: Vec<_> = step.message.split([' ', ',', ';', ':']).collect();
+    let session =
+        Session { client: PlasmaVmc::connect(context, timeout_s).ok()?, project, output: Output::Table };
+    let apps = app::instances(&session).await.ok()?;
+    apps.iter().any(|instance| words.contains(&instance.name.as_str())).then(|| {
+        match session.project.as_str() {
+            "" => "photon app list".to_owned(),
+            project => format!("photon app list --project {}", shell_quote(project)),
+        }
+    })
 }
 
 fn print_verdict(Report { url, cause, .. }: &Report) -> Result<()> {

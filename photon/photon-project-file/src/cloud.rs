@@ -9,6 +9,7 @@ use photon_client::{
     connect::{self, AuthChannel, Credentials, LightningStor, PlasmaVmc, failover, flaredb},
     context::Context,
     storage::{self, create_session},
+    translation::shell_quote,
 };
 use photon_records::declarations::{
     PATH_PREFIX,
@@ -86,6 +87,14 @@ impl Cloud {
         match service {
             Service::FlareDb => !flaredb::endpoints(&self.context).is_empty(),
             _ => self.channels.contains_key(&service),
+        }
+    }
+
+    /// Completes a command that the user is to run.
+    pub(crate) fn with_project(&self, command: String) -> String {
+        match self.project.is_selected {
+            true => format!("{command} --project {}", shell_quote(&self.project.name)),
+            false => command,
         }
     }
 

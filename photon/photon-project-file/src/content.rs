@@ -1,9 +1,11 @@
 //! Loads the data that a file refers to, and derives the value by which it is compared.
 
 use std::{
+    collections::BTreeMap,
     fs::File,
     io::Read as _,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -14,6 +16,7 @@ use photon_runtime::output::remark;
 use serde_json::json;
 
 use crate::{
+    apps::bundle::Bundle,
     field::Content,
     template::{self, Piece, Scope, Variables},
 };
@@ -33,6 +36,8 @@ pub(crate) enum Data {
     Bytes(Vec<u8>),
     Template(Vec<Piece>),
     Location(PathBuf),
+    Bundle(Arc<Bundle>),
+    Secrets(BTreeMap<String, String>),
 }
 
 /// Resolves a path against the directory of the project file. `~/` is the home directory.
@@ -51,6 +56,11 @@ pub(crate) fn load(content: Content, source: Source, variables: &mut Variables) 
             return Ok((value, Data::Location(path)));
         }
         _ if content == Content::Image => bail!("expected a path or a URL"),
+        // It is read once its exclusions are known.
+        Source::File(path) if content == Content::Directory => {
+            return Ok((String::new(), Data::Location(path)));
+        }
+        _ if content == Content::Directory => bail!("expected a path"),
         Source::File(path) => read(&path, BYTES_MAX)?,
         Source::Environment(name) => template::environment(&name)?.into_bytes(),
         Source::Inline(text) if content == Content::UserData => text.into_bytes(),
@@ -65,6 +75,13 @@ pub(crate) fn load(content: Content, source: Source, variables: &mut Variables) 
         (Content::Public, Some(text)) => Ok((text.clone(), Data::Bytes(text.into_bytes()))),
         _ => Ok((digest(&bytes), Data::Bytes(bytes))),
     }
+}
+
+/// Loads one entry of [`Content::Secrets`]. The line end that an editor adds is no part of it.
+pub(crate) fn load_secret(source: Source, variables: &mut Variables) -> Result<String> {
+    let (_, Data::Bytes(bytes)) = load(Content::Secret, source, variables)? else { bail!("expected text") };
+    let text = text_file::decode(&bytes).filter(|text| !text.contains('\0')).context("expected text")?;
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 pub(crate) fn read(path: &Path, bytes_max: u64) -> Result<Vec<u8>> {

@@ -54,6 +54,9 @@ fn show(plan: &Plan<'_>, is_validated: bool, cloud: &Cloud, output: Output) -> R
     plan.ensure_no_other_owner()?;
     for resource in plan.file.resources.values() {
         let Some(current) = plan.state.resources.get(&resource.id) else { continue };
+        if current.row["unsettled"].is_string() {
+            continue;
+        }
         // An older site's settings are compared on its listeners.
         let is_exempt = |key: &str| ["key", "replace-dns-records"].contains(&key) || key.starts_with("site-");
         for key in resource.kind.fields.iter().map(|field| field.key).filter(|key| !is_exempt(key)) {

@@ -13,6 +13,7 @@ use crate::{
     inventory,
     json::Json as _,
     kinds::{
+        app,
         balancing::{LOAD_BALANCER, SITE},
         firewall::{DEFAULT_INGRESS, EGRESS, RULE},
         site,
@@ -47,6 +48,9 @@ pub async fn export(name: Option<String>, cloud: &Cloud, output: Output) -> Resu
         for key in ["image", "user-data"].into_iter().filter(|key| observed.resource.values[key].is_null()) {
             remark(&format!("warning: the {key} of {id} is unknown"));
         }
+        if observed.resource.values["tag"].get(app::TAG).is_some() {
+            remark(&format!("warning: the secrets and registries of app.{} are not exported", id.name));
+        }
     }
     if !printed.missing_files.is_empty() {
         remark(&format!("Put these beside the file before you use it: {}", printed.missing_files.join(", ")));
@@ -62,6 +66,9 @@ pub(crate) fn resources(state: &State) -> Resources {
         let mut resource = without_defaults(observed);
         if resource.id.kind == "access-key" {
             resource.id.name.truncate(resource.id.name.find('/').unwrap_or(usize::MAX));
+        }
+        if resource.id.kind == "instance" {
+            resources.extend(app::extract(&mut resource).map(|app| (app.id.clone(), app)));
         }
         resources.entry(resource.id.clone()).or_insert(resource);
     }

@@ -38,6 +38,10 @@ pub(crate) enum Content {
     Object,
     /// Too large for memory, so only its path or URL is kept.
     Image,
+    /// A file with the directory that it is in.
+    Directory,
+    /// A table of texts.
+    Secrets,
 }
 
 /// What a change of the value does to an existing resource.

@@ -1,6 +1,7 @@
 //! The kinds of resources. Their tables drive parsing, the schema, reading the cloud, planning and export.
 
 pub(crate) mod access;
+pub(crate) mod app;
 pub(crate) mod balancing;
 pub(crate) mod bucket;
 pub(crate) mod compute;
@@ -29,7 +30,7 @@ use crate::{
 
 /// In the order of creation: a kind refers only to earlier ones. Members follow access rules, so that a new site
 /// is never served unprotected.
-pub(crate) static ALL: [&Kind; 29] = [
+pub(crate) static ALL: [&Kind; 30] = [
     &storage::NAMESPACE,
     &dns::ZONE,
     &dns::RECORD,
@@ -59,6 +60,7 @@ pub(crate) static ALL: [&Kind; 29] = [
     &access::SITE_RULE,
     &access::LISTENER_RULE,
     &balancing::MEMBER,
+    &app::APP,
 ];
 
 const DESCRIPTION: Field = field("description", "description");

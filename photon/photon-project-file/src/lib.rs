@@ -6,11 +6,13 @@
 //! - `takeover` shows the project as it will be after adoptions and renames.
 //! - `plan` compares the two, and orders the steps so that a pool loses one instance at a time.
 //! - `check` has the services validate the steps' `calls`, and `run` makes the same calls for real.
+//! - `apps` deploys Compose applications, through the program in the directory `guest`.
 //!
 //! The tables in `kinds` relate the file's keys to the APIs' fields, so most new settings take one line. There is
 //! no state file: each resource's record names the file that owns it, and a member's names the deployment that has
 //! drained it.
 
+pub mod apps;
 mod calls;
 mod check;
 mod cloud;
@@ -41,6 +43,7 @@ mod takeover;
 mod template;
 #[cfg(test)]
 mod tests;
+mod wait;
 mod wire;
 
 pub use self::{

@@ -1,15 +1,20 @@
 //! Reads a project file into resources, and reports all its mistakes with their lines.
 
-use std::{ops::Range, path::Path};
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use photon_client::{failure::Misuse, syntax::text_file};
+use photon_records::declarations::digest;
 use serde_json::{Value, json};
 use toml_edit::{Document, Item, Key, TableLike};
 
 use crate::{
-    content::{self, Source},
-    field::{Field, Shape},
+    content::{self, Data, Source},
+    field::{Content, Field, Shape},
     kinds::{self, Kind},
     resource::{Mistakes, ProjectFile, Resource, Resources, suggestion},
     shorthand,
@@ -38,6 +43,7 @@ pub(crate) fn parse(path: &Path, text: &str, variables: &[(String, String)]) -> 
         line_ends: text.match_indices('\n').map(|(offset, _)| offset).collect(),
         variables: Variables::default(),
         mistakes: Vec::new(),
+        paths: vec![path.to_owned()],
     };
     match Document::parse(text) {
         Ok(document) => parser.document(document.as_table(), variables),
@@ -61,6 +67,8 @@ pub(crate) fn parse(path: &Path, text: &str, variables: &[(String, String)]) -> 
     }
     let mistakes = shorthand::expand(&mut file.resources);
     file.refuse(mistakes)?;
+    let mistakes = kinds::app::complete(&mut file.resources, &parser.paths);
+    file.refuse(mistakes)?;
     Ok(file)
 }
 
@@ -69,6 +77,8 @@ struct Parser {
     line_ends: Vec<usize>,
     variables: Variables,
     mistakes: Mistakes,
+    /// The project file, and the files that it names.
+    paths: Vec<PathBuf>,
 }
 
 /// Reads a key with its value and line.
@@ -209,6 +219,11 @@ impl Parser {
         };
         resource.key_lines.insert(field.key, line);
         let result = match field.content_type() {
+            Some(Content::Secrets) => self.secrets(item).map(|secrets| {
+                let value = digest(json!(secrets).to_string()).into();
+                resource.data.insert(field.key, Data::Secrets(secrets));
+                value
+            }),
             Some(content) => self.source(item).and_then(|source| {
                 let (value, data) = content::load(content, source, &mut self.variables)?;
                 resource.data.insert(field.key, data);
@@ -277,12 +292,34 @@ impl Parser {
         self.variables.substitute(text, Scope::Value)
     }
 
+    fn secrets(&mut self, item: &Item) -> Result<BTreeMap<String, String>> {
+        let table = item.as_table_like().context("expected a table, such as { NAME.env = \"VARIABLE\" }")?;
+        let mut secrets = BTreeMap::new();
+        for (name, entry) in table.iter() {
+            let secret =
+                self.source(entry).and_then(|source| content::load_secret(source, &mut self.variables));
+            // The user may have written the secret in place of its path, which the cause would show.
+            let secret = match secret {
+                Err(_) if entry.is_str() => {
+                    bail!(
+                        "{name}: no text file has this path; to give the value itself, write {{ text = \"...\" }}"
+                    )
+                }
+                result => result.with_context(|| name.to_owned())?,
+            };
+            secrets.insert(self.variables.substitute(name, Scope::Value)?, secret);
+        }
+        Ok(secrets)
+    }
+
     fn source(&mut self, item: &Item) -> Result<Source> {
         let keys: Vec<_> = item.as_table_like().into_iter().flat_map(TableLike::iter).collect();
         match keys[..] {
             [] if item.is_str() => {
-                let path = self.text(item)?;
-                Ok(Source::File(content::resolve(&self.file.path, &path)))
+                let text = self.text(item)?;
+                let path = content::resolve(&self.file.path, &text);
+                self.paths.push(path.clone());
+                Ok(Source::File(path))
             }
             [("env", name)] => self.text(name).map(Source::Environment),
             [("text", text)] => {

@@ -37,6 +37,8 @@ pub struct Options {
     pub adopts: bool,
     /// The only resources to change, with what they need. Empty: all.
     pub only: Vec<String>,
+    /// Deploy applications even if only the tags of their images may have moved.
+    pub pulls: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,6 +107,7 @@ impl<'a> Step<'a> {
     pub(crate) fn verb(&self) -> &'static str {
         match (self.action, self.resource.id.kind) {
             _ if self.is_check => "check",
+            (_, "app") => "deploy",
             (Action::Create, "attachment") => "attach",
             (Action::Delete, "attachment") => "detach",
             (action, _) => action.verb(),
@@ -115,7 +118,7 @@ impl<'a> Step<'a> {
     pub(crate) fn instance(&self) -> Option<String> {
         let Resource { id, values, .. } = self.resource;
         match id.kind {
-            "instance" => Some(id.name.clone()),
+            "instance" | "app" => Some(id.name.clone()),
             "attachment" => Some(id.parent.clone()),
             "access-key" => id.name.split('/').nth(1).map(str::to_owned),
             "floating-ip" if self.action != Action::Delete => values["port"].as_str().map(str::to_owned),
@@ -172,6 +175,7 @@ pub(crate) struct Plan<'a> {
     pub(crate) takeovers: Vec<&'a Observed>,
     /// What the plan leaves as it is, but a reader would not expect.
     pub(crate) notes: Vec<String>,
+    pub(crate) pulls: bool,
 }
 
 type Steps<'a> = BTreeMap<&'a Id, Step<'a>>;
@@ -179,8 +183,15 @@ type Steps<'a> = BTreeMap<&'a Id, Step<'a>>;
 impl<'a> Plan<'a> {
     pub(crate) fn new(file: &'a ProjectFile, state: &'a State, options: &Options) -> Result<Self, Misuse> {
         let takeovers = takeover::pending(state);
-        let mut plan =
-            Self { file, state, steps: Vec::new(), leftovers: Vec::new(), takeovers, notes: Vec::new() };
+        let mut plan = Self {
+            file,
+            state,
+            steps: Vec::new(),
+            leftovers: Vec::new(),
+            takeovers,
+            notes: Vec::new(),
+            pulls: options.pulls,
+        };
         let mut desired: Vec<&Resource> = file.resources.values().collect();
         desired.sort_by_key(|resource| {
             (resource.kind.rank(), &resource.id.parent, resource.values["position"].number())
@@ -201,7 +212,9 @@ impl<'a> Plan<'a> {
             // A new instance needs its volumes for its placement, and a new router its subnets for its routes.
             let is_included = ["attachment", "router-subnet"].contains(&step.resource.id.kind)
                 && step.resource.parent().is_some_and(|parent| created.contains(&parent));
-            if !is_included && (step.action == Action::Create || !step.changes.is_empty()) {
+            if !is_included
+                && (step.action == Action::Create || !step.changes.is_empty() || !step.notes.is_empty())
+            {
                 plan.steps.push(step);
             }
         }
@@ -320,6 +333,12 @@ impl<'a> Plan<'a> {
             if current.file != current.stored_file && resource.data.contains_key("file") {
                 step.repeat("file", Effect::Update);
             }
+        }
+        if resource.id.kind == "app" {
+            step.notes.extend(current.row["unsettled"].as_str().map(str::to_owned));
+            step.notes.extend(
+                self.pulls.then(|| "it pulls its images, and restarts if one has changed".to_owned()),
+            );
         }
         if !current.row["rotated_keys"].items().is_empty() && (is_own || resource.values["key"].is_array()) {
             step.repeat("key", Effect::Authorize);
@@ -453,7 +472,11 @@ impl<'a> Plan<'a> {
         for step in &self.steps {
             let Some(name) = step.instance() else { continue };
             let row = self.state.instance(&name);
-            if is_node_down(row) && (step.disrupts() || step.is_check || row["is_rebuilding"] == true) {
+            let needs_node = step.disrupts()
+                || step.is_check
+                || step.resource.id.kind == "app"
+                || row["is_rebuilding"] == true;
+            if is_node_down(row) && needs_node {
                 return Err(Status::failed_precondition(format!(
                     "instance.{name} is on node {}, which is down; nothing was changed. Bring the node back, or \
                      leave the instance out with --only",
@@ -517,6 +540,9 @@ fn follow_dependencies(step: &mut Step<'_>, earlier: &Steps<'_>) {
         let has_new_port = is_replaced || dependency.has_effect(Effect::Reconnect);
         match (step.resource.id.kind, id.kind) {
             ("instance", "ssh-key") if is_replaced => step.repeat(key, Effect::Authorize),
+            ("app", _) if dependency.action == Action::Create || dependency.has_effect(Effect::Rebuild) => {
+                step.notes.push(format!("{id} has a new disk, so no earlier deployment can be undone"));
+            }
             _ if is_copied(&id) => {}
             ("floating-ip", "instance") if has_new_port => step.repeat(key, Effect::Update),
             _ if is_replaced => step.replace(format!("{id} is replaced")),

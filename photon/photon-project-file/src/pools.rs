@@ -82,6 +82,18 @@ pub(crate) async fn read(cloud: &Cloud, balancer: &str) -> Result<Vec<Pool>> {
     Ok(pools.collect())
 }
 
+/// Runs a pool's health check now, and returns why it fails.
+pub(crate) async fn check(cloud: &Cloud, pool: &Pool, member: &Member) -> Result<Option<String>> {
+    match cloud.call(FiberLb, "CheckMember", json!({ "pool": pool.id, "member": member.id() })).await {
+        Err(error) if has_code(&error, Code::Unimplemented) => Ok(None),
+        // A member gets another ID when it follows its instance to a new port.
+        Err(error) if has_code(&error, Code::NotFound) => Ok(Some("the member is moving".to_owned())),
+        result => {
+            result.map(|check| (check["has_passed"] != true).then(|| check["reason"].text().to_owned()))
+        }
+    }
+}
+
 fn member(status: &Value) -> Option<Member> {
     let row = status["member"].clone();
     let is_healthy = match status["health"].text() {

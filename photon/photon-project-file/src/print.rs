@@ -93,12 +93,15 @@ impl Printed {
             let text = match field.content_type() {
                 None => value(setting),
                 Some(Content::Public) => format!("{{ text = {} }}", quoted(setting.text(), Scope::Text)),
-                Some(_) => {
+                Some(content) => {
                     let Id { kind, parent, name } = &resource.id;
+                    let ending = match content {
+                        Content::Directory => "/compose.yaml".to_owned(),
+                        _ => format!(".{}", field.key),
+                    };
                     // A name must not lead out of the file's directory.
-                    let path = format!("{kind}/{parent}/{name}.{}", field.key)
-                        .replace("//", "/")
-                        .replace("..", "__");
+                    let path =
+                        format!("{kind}/{parent}/{name}{ending}").replace("//", "/").replace("..", "__");
                     self.missing_files.push(path.clone());
                     quoted(&path, Scope::Value)
                 }

@@ -10,12 +10,13 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use crate::{
+    apps,
     cloud::Cloud,
     json::Json as _,
     kinds::{self, Kind, access, dns::record_name, listener, site},
     objects,
     pools::{self, Pool},
-    resource::{Id, ProjectFile},
+    resource::{Id, ProjectFile, of_kind},
     state::Listing,
     syntax,
     wire::Service::{self, FiberLb, FlareDb, FlashDns, LightningStor, PlasmaVmc, PrismNet},
@@ -92,6 +93,12 @@ pub(crate) async fn read(cloud: &Cloud, depth: Depth<'_>) -> Result<Listing> {
         listing.pools = Box::pin(read_pools(&listing, cloud)).await?;
         Box::pin(objects::read(&mut listing, cloud, depth)).await.context("the buckets cannot be read")?;
     }
+    if let Depth::Mentioned(file) | Depth::Complete(Some(file)) = depth {
+        let tasks =
+            of_kind(&file.resources, "app", "").into_iter().map(|app| apps::read(app, file, &listing, cloud));
+        let rows: Vec<_> = stream::iter(tasks).buffered(CONCURRENT_CALLS).try_collect().await?;
+        listing.add("app", rows.into_iter().flatten().collect());
+    }
     Ok(listing)
 }
 
@@ -108,6 +115,7 @@ async fn read_pools(listing: &Listing, cloud: &Cloud) -> Result<Vec<Pool>> {
 fn is_listed(kind: &Kind, depth: Depth<'_>) -> bool {
     match (kind.name, depth) {
         ("namespace", Depth::Mentioned(file)) => file.resources.keys().any(|id| id.kind == kind.name),
+        ("app", _) => false,
         ("rule", _) => !matches!(depth, Depth::Overview),
         _ => kind.parent.is_empty(),
     }

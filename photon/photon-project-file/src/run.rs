@@ -24,6 +24,7 @@ use tonic::{Code, Status};
 
 use self::rollout::Turns;
 use crate::{
+    apps::deployment,
     calls::{self, Call, Job, Secrets},
     cloud::{Cloud, has_code},
     commands::DataPlane,
@@ -68,9 +69,14 @@ pub(crate) async fn run(plan: &Plan<'_>, rollout: &Rollout, cloud: &Cloud) -> Re
     for (index, step) in plan.steps.iter().enumerate() {
         let title = format!("{} {}", step.verb(), step.resource.id);
         remark(&format!("[{}/{}] {title}", index + 1, plan.steps.len()));
-        if step.is_check || step.drains {
+        let is_app = step.resource.id.kind == "app";
+        if step.is_check || step.drains || is_app {
             // The members and rules of the earlier steps must be in effect.
             runner.wait_until_applied().await?;
+        }
+        if is_app {
+            Box::pin(deployment::run(step.resource, plan, rollout.health_timeout, cloud)).await?;
+            continue;
         }
         if step.is_check {
             Box::pin(turns.end(step)).await?;

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::{
-    field::{Field, Shape},
+    field::{Content, Field, Shape},
     json::Json as _,
     kinds::{self, Kind, balancing::SITE},
     takeover::RENAMED_FROM,
@@ -83,6 +83,10 @@ fn property(kind: &Kind, field: &Field) -> Value {
         Shape::Text => word,
         Shape::List => one_or_many(&word),
         Shape::Map => json!({ "type": "object", "additionalProperties": word }),
+        Shape::Content(Content::Directory) => json!({ "type": "string" }),
+        Shape::Content(Content::Secrets) => {
+            json!({ "type": "object", "additionalProperties": definition("content") })
+        }
         Shape::Content(_) => json!({ "allOf": [definition("content")] }),
         Shape::Rules(fields) => {
             one_or_many(&table(fields.iter().map(|field| (field.key, property(kind, field))).collect()))

@@ -17,6 +17,7 @@ use crate::{
     kinds::{
         Kind,
         access::{CERTIFICATE, LISTENER_RULE, SITE_RULE},
+        app,
         balancing::{LOAD_BALANCER, MEMBER, POOL},
         firewall::{EGRESS, RULE},
         listener::{LISTENER, POLICY, is_web},
@@ -96,6 +97,7 @@ pub(crate) fn expand_one(mut resource: Resource, declared: &Resources) -> Result
             }
         }
         "load-balancer" => parts = expand_balancer(&mut resource, declared)?,
+        "app" => parts = app::expand(&mut resource, declared)?,
         "site" => return expand_site(resource, declared),
         _ => {}
     }

@@ -116,13 +116,14 @@ pub(crate) fn claim(state: &mut State, file: &ProjectFile, options: &Options) {
     state.inherit_files();
 }
 
-/// Returns the resources whose records must change. A step takes over an object, by writing it again.
+/// Returns the resources whose records must change. A step takes over an object, by writing it again. An
+/// application belongs to the file of its instance.
 pub(crate) fn pending(state: &State) -> Vec<&Observed> {
     let is_pending = |observed: &&Observed| {
         let has_changed = observed.file != observed.stored_file
             || old_name(observed).is_some()
             || observed.row["is_retagged"] == true;
-        has_changed && !observed.is_setting() && observed.resource.id.kind != "object"
+        has_changed && !observed.is_setting() && !["object", "app"].contains(&observed.resource.id.kind)
     };
     state.resources.values().filter(is_pending).collect()
 }

@@ -1,5 +1,6 @@
 //! Tests without a cloud. The scenarios have the services' side.
 
+mod apps;
 mod coverage;
 mod fuzzing;
 mod planning;

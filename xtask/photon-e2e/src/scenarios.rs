@@ -1,5 +1,6 @@
 //! End-to-end scenarios. Each starts its own cloud, and its name states the property that it checks.
 
+mod apps;
 mod audit;
 mod backends;
 mod backups;

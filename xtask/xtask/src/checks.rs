@@ -108,7 +108,7 @@ fn lint_stages() -> Vec<Stage> {
     let stage = |name, needs, action| Stage { name, is_chosen: true, needs, action };
     vec![
         stage("format", &["cargo-fmt"], Check(|_| cargo::format())),
-        stage("scripts", &["shellcheck", "pyflakes3"], Check(|_| tidy::scripts())),
+        stage("scripts", &["shellcheck", "pyflakes3", "mypy"], Check(|_| tidy::scripts())),
         stage("web", &["node", "npm", "jq"], Check(|_| web())),
         stage("ebpf", tidy::EBPF_NEEDS, Check(|_| tidy::ebpf())),
         stage("clippy", &["cargo-clippy"], Required(|_| cargo::clippy())),

@@ -77,6 +77,7 @@ pub const PROGRAMS: &[(&str, &str)] = &[
     ("mcopy", "mtools"),
     ("mkfs.ext4", "e2fsprogs"),
     ("mmdebstrap", "mmdebstrap"),
+    ("mypy", "mypy"),
     ("named", "bind9"),
     ("named-compilezone", "bind9-utils"),
     ("networkctl", "systemd"),

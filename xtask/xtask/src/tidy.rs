@@ -63,6 +63,9 @@ pub(crate) fn ebpf() -> Result<()> {
     report(&ebpf::check(workspace::root())?)
 }
 
+/// The only Python that the product ships.
+const GUEST_PROGRAM: &str = "photon/photon-project-file/guest";
+
 /// Lints the shell and Python scripts.
 pub(crate) fn scripts() -> Result<()> {
     let root = workspace::root();
@@ -72,7 +75,9 @@ pub(crate) fn scripts() -> Result<()> {
         workspace::run(Command::new(program).args(files).args(extra_files).current_dir(root))
     };
     lint("shellcheck", "sh", &[".ci/run"])?;
-    lint("pyflakes3", "py", &[])
+    lint("pyflakes3", "py", &[])?;
+    let mypy = ["--strict", "--cache-dir=/dev/null", GUEST_PROGRAM];
+    workspace::run(Command::new("mypy").args(mypy).current_dir(root))
 }
 
 fn report(findings: &[String]) -> Result<()> {

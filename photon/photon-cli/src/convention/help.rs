@@ -5,7 +5,7 @@ use clap::Command;
 pub(super) const GROUPS: [(&str, &[&str]); 7] = [
     ("Setup", &["up", "down", "uninstall", "login", "logout", "whoami", "context", "console"]),
     ("Workload", &["vm", "image", "net", "lb", "dns", "storage", "db"]),
-    ("Project file", &["diff", "apply", "export"]),
+    ("Project file", &["diff", "apply", "export", "app"]),
     ("Access", &["project", "user", "role", "token", "session", "oidc", "audit"]),
     ("Monitoring", &["status", "doctor", "why", "silence", "logs", "notify", "cluster"]),
     ("Maintenance", &["node", "backup", "restore", "secret", "pki", "migrate"]),

@@ -5,11 +5,11 @@ const READING: &str = "audit ca check completions credentials diff doctor export
     status top trace usage watch whoami why";
 const REMOVING: &str = "delete disallow discard end remove reset revoke uninstall unlink unschedule";
 const CHANGING: &str = "acls add adopt all allow apply assign attach block capture change-password clone \
-    close complete confirm-ds connect console copies copy cordon create defaults detach disable disconnect \
+    close complete compose confirm-ds connect console copies copy cordon create defaults detach disable disconnect \
     down drain enable exec fetch forward grant hand-over import init invite issue launch limit link login \
     logout maintenance minio move name open pack passphrase pause plug private promote prune public put \
     rebuild recover rename replace require reset-password resize restart restore resume rollback rollover run \
-    schedule scheme screen sealing-key set ssh start stop test token unassign unblock uncordon unplug up \
+    schedule scheme screen sealing-key set ssh start stop test token unassign unblock uncordon undo unplug up \
     update uplink use verify versioning";
 
 /// The effect of a command on the cloud.

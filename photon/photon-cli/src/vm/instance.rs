@@ -99,7 +99,7 @@ pub(super) async fn show(instance: &str, session: &Session) -> Result<()> {
 }
 
 /// Fetches an instance by name or ID.
-pub(super) async fn find(instance: &str, session: &Session) -> Result<Instance> {
+pub(crate) async fn find(instance: &str, session: &Session) -> Result<Instance> {
     fetch(instance, false, session).await
 }
 

@@ -18,10 +18,11 @@ use photon_runtime::{
     operator::{Contexts, with_progress},
     output::remark,
 };
+use plasmavmc_proto::v1::Instance;
 use prismnet_proto::v1::GetDefaultsRequest;
 use tokio::task::spawn_blocking;
 
-use super::{Session, instance};
+use super::{Session, instance, name_or_id};
 use crate::{connect::PrismNet, convention::duration, failure::Misuse};
 
 const KEY_FILE: &str = "id_ed25519";
@@ -32,7 +33,8 @@ const TUNNEL_ERROR: &str = "error: ";
 /// The name that cloud-init suggests if it has created no default user.
 const NO_USER: &str = "NONE";
 const SSH_FAILURE: i32 = 255;
-const NO_OPENSSH: &str = "OpenSSH cannot be started; install its client, such as the package openssh-client";
+pub(crate) const NO_OPENSSH: &str =
+    "OpenSSH cannot be started; install its client, such as the package openssh-client";
 
 /// Arguments of `photon vm ssh`.
 #[derive(Debug, Args)]
@@ -80,12 +82,16 @@ fn public_key() -> Result<String> {
     // Lock the directory, because launches may run concurrently.
     let lock = fs::File::open(&dir)?;
     lock.lock()?;
-    let private_path = dir.join(KEY_FILE);
+    create_key(&dir.join(KEY_FILE))
+}
+
+/// Generates a key pair unless it exists, and returns its public key.
+pub(crate) fn create_key(private_path: &Path) -> Result<String> {
     if !private_path.exists() {
         let mut keygen = Command::new("ssh-keygen");
         let output = keygen
             .args(["-q", "-t", "ed25519", "-N", "", "-C", "photon", "-f"])
-            .arg(&private_path)
+            .arg(private_path)
             .output()
             .context(NO_OPENSSH)?;
         ensure!(output.status.success(), "ssh-keygen: {}", String::from_utf8_lossy(&output.stderr).trim());
@@ -96,34 +102,39 @@ fn public_key() -> Result<String> {
     Ok(key.trim().to_owned())
 }
 
+/// Returns an ssh command that reaches the instance, whatever host it is given.
+pub(crate) fn through_tunnel(
+    instance: &Instance,
+    wait_s: u16,
+    session: &Session,
+    context: Option<&str>,
+) -> Result<Command> {
+    let name = name_or_id(&instance.name, &instance.id);
+    let Some(interface) = instance.interfaces.first() else {
+        let console = session.command(&["console", &name]);
+        return Err(Misuse(format!("instance {name} has no network interface; try: {console}")).into());
+    };
+    let mut ssh = Command::new("ssh");
+    ssh.env("TUNNEL_PROGRAM", env::current_exe()?)
+        .env("TUNNEL_PROJECT", &instance.project_id)
+        .env("TUNNEL_WAIT", format!("{wait_s}s"))
+        .env("TUNNEL_PORT", &interface.port_id);
+    ssh.envs(context.map(|name| ("PHOTON_CONTEXT", name)));
+    ssh.args(["-o", PROXY_COMMAND, "-o", "LogLevel=ERROR"]);
+    Ok(ssh)
+}
+
 /// Replaces this process with ssh.
 pub(super) async fn run(login: Login, session: &Session, context: Option<&str>) -> Result<()> {
     let (user, name) = login.destination.rsplit_once('@').unwrap_or(("", &login.destination));
     let instance = instance::find(name, session).await?;
-    let Some(interface) = instance.interfaces.first() else {
-        return Err(Misuse(format!(
-            "instance {name} has no network interface; try: {}",
-            session.command(&["console", name])
-        ))
-        .into());
-    };
     let host_id = if instance.cloud_init_id.is_empty() { &instance.id } else { &instance.cloud_init_id };
     let dir = ssh_dir()?;
-    let program = env::current_exe()?;
     let ssh = |user: &str| {
-        let mut ssh = Command::new("ssh");
-        ssh.env("TUNNEL_PROGRAM", &program)
-            .env("TUNNEL_PROJECT", &instance.project_id)
-            .env("TUNNEL_WAIT", format!("{}s", login.wait_s))
-            .env("TUNNEL_PORT", &interface.port_id);
-        ssh.envs(context.map(|name| ("PHOTON_CONTEXT", name)));
+        let mut ssh = through_tunnel(&instance, login.wait_s, session, context)?;
         // Host keys are stored by the ID of the boot disk's first boot, because names and addresses get reused, and a
         // rebuild makes new keys. TLS authenticates the tunnel itself.
-        let mut options = vec![
-            PROXY_COMMAND.to_owned(),
-            "StrictHostKeyChecking=accept-new".to_owned(),
-            "LogLevel=ERROR".to_owned(),
-        ];
+        let mut options = vec!["StrictHostKeyChecking=accept-new".to_owned()];
         options.push(format!("UserKnownHostsFile={}", quote_option_path(&dir.join("known_hosts"))));
         options.extend(login.identity.iter().map(|key| format!("IdentityFile={}", quote_option_path(key))));
         // Setting IdentityFile disables ssh's default key files, so list those too.
@@ -131,22 +142,22 @@ pub(super) async fn run(login: Login, session: &Session, context: Option<&str>) 
         options.extend(["ed25519", "ecdsa", "rsa"].map(|kind| format!("IdentityFile=~/.ssh/id_{kind}")));
         ssh.args(options.iter().flat_map(|option| ["-o", option]));
         ssh.args(["-p", &login.port.to_string(), "-l", user, &format!("photon-{host_id}")]);
-        ssh
+        anyhow::Ok(ssh)
     };
     let user = match user {
         "" => {
-            let root_login = ssh("root");
+            let root_login = ssh("root")?;
             let instance = name.to_owned();
             let detection = spawn_blocking(move || default_user(root_login, &instance));
             with_progress(detection, || format!("waiting for the SSH server of {name}")).await??
         }
         user => user.to_owned(),
     };
-    Err(ssh(&user).args(&login.arguments).exec()).context(NO_OPENSSH)
+    Err(ssh(&user)?.args(&login.arguments).exec()).context(NO_OPENSSH)
 }
 
 /// Quotes and escapes a path for use as an ssh option value.
-fn quote_option_path(path: &Path) -> String {
+pub(crate) fn quote_option_path(path: &Path) -> String {
     format!("\"{}\"", path.to_string_lossy().replace('\\', r"\\").replace('"', "\\\"").replace('%', "%%"))
 }
 

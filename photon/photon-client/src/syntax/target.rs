@@ -28,11 +28,13 @@ pub enum Target {
 
 impl Target {
     /// Reads `ADDRESS:PORT`, `HOST:PORT`, `ADDRESS:PORT@SUBNET`, `instance:NAME:PORT`, `port:NAME:PORT`,
-    /// `group:NAME:PORT` or `bucket:NAME`.
+    /// `group:NAME:PORT` or `bucket:NAME`. `app:NAME:PORT` is that application's instance.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         let (kind, rest) = text.split_once(':').unwrap_or_default();
         let variant = match (kind.to_ascii_lowercase().as_str(), text.split_once('@')) {
             ("instance", _) => Self::Instance,
+            // With only a port, it is the host of that name.
+            ("app", _) if rest.contains(':') => Self::Instance,
             ("port", _) => Self::Port,
             ("group", _) => Self::Group,
             ("bucket", _) if rest.is_empty() || rest.contains([':', '/']) => {
@@ -143,6 +145,12 @@ pub fn pool(targets: &[Target]) -> PoolSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn app_is_an_instance_unless_it_is_a_host_name() {
+        assert_eq!(Target::parse("app:blog:80"), Ok(Target::Instance("blog".to_owned(), 80)));
+        assert_eq!(Target::parse("app:80"), Ok(Target::Host("app".to_owned(), 80)));
+    }
 
     #[test]
     fn all_forms_round_trip() {

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{DESCRIPTION, Kind, kind};
+use super::{DESCRIPTION, Kind, app, kind};
 use crate::{
     field::{Content, Shape, extra, field},
     json::Json as _,
@@ -91,6 +91,16 @@ pub(crate) static VOLUME: Kind = Kind {
         DESCRIPTION,
     ],
     rows: volume_rows,
+    calls: |job| {
+        let mut call = job.standard_call()?;
+        // As a value of the file, this default would shrink a volume that a command has grown.
+        let instance = job.plan.file.resources.get(&Id::new("instance", job.name()));
+        let is_for_app = instance.is_some_and(|instance| instance.values["tag"].get(app::TAG).is_some());
+        if job.step.action == Action::Create && is_for_app && !job.sets("size") {
+            call.request["size_bytes"] = app::VOLUME_BYTES.into();
+        }
+        Ok(vec![call])
+    },
     ..kind("volume", PlasmaVmc, "Volume", "volume")
 };
 

@@ -89,6 +89,12 @@ impl Plan<'_> {
                     members.entry(pool).or_default().insert(id.name.clone());
                 }
             }
+            "app" if step.action == Action::Update => {
+                let is_alone = |names: &BTreeSet<String>| names.iter().eq([&id.name]);
+                emptied.extend(
+                    members.iter().filter(|(_, names)| is_alone(names)).map(|(pool, _)| pool.clone()),
+                );
+            }
             "member" => {
                 let names = members.entry(id.parent.clone()).or_default();
                 let had_members = !names.is_empty();

@@ -10,7 +10,8 @@ use crate::{
     resource::{Id, ProjectFile, Resource, suggestion},
 };
 
-/// Returns the names that select a resource: its own, its parent's, and that of its load balancer or site.
+/// Returns the names that select a resource: its own, its parent's, and that of its load balancer, site or
+/// application.
 fn names(resource: &Resource, file: &ProjectFile) -> Vec<String> {
     let parent = resource.parent();
     let whole = parent.as_ref().and_then(|parent| file.resources.get(parent)).unwrap_or(resource);
@@ -20,6 +21,11 @@ fn names(resource: &Resource, file: &ProjectFile) -> Vec<String> {
         if whole.id.kind == "load-balancer" { &whole.id.name } else { whole.values["load-balancer"].text() };
     if !balancer.is_empty() {
         names.extend(["load-balancer", "site"].map(|kind| format!("{kind}.{balancer}")));
+    }
+    let app = Id::new("app", &whole.id.name);
+    if ["instance", "volume", "security-group"].contains(&whole.id.kind) && file.resources.contains_key(&app)
+    {
+        names.push(app.to_string());
     }
     // The file names the key, of which each instance has a copy.
     if let ("access-key", Some((key, _))) = (resource.id.kind, resource.id.name.split_once('/')) {

@@ -6,7 +6,8 @@
 //! 1. instances that do not serve anyway, first those that an earlier run has left drained;
 //! 2. the checks of new instances, and of those that an earlier run has changed;
 //! 3. healthy instances;
-//! 4. instances that go for good.
+//! 4. the deployments of applications, which have checks of their own;
+//! 5. instances that go for good.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,6 +28,7 @@ enum Stage {
     Failing,
     Checks,
     Serving,
+    Apps,
     Leaving,
 }
 
@@ -38,9 +40,13 @@ impl<'a> Plan<'a> {
         };
         self.steps.sort_by_key(|step| !is_image(step));
 
+        let apps: Vec<_> = self.steps.extract_if(.., |step| step.resource.id.kind == "app").collect();
+        // The version that such an instance has now may be the reason for the deployment.
+        let deployed: BTreeSet<_> = apps.iter().map(|step| step.resource.id.name.clone()).collect();
         let mut turns = self.take_turns(early);
-        let checks = self.lone_checks(&turns);
-        turns.push((Stage::Checks, String::new(), checks));
+        let mut checks = self.lone_checks(&turns);
+        checks.retain(|step| !deployed.contains(&step.resource.id.name));
+        turns.extend([(Stage::Checks, String::new(), checks), (Stage::Apps, String::new(), apps)]);
         turns.sort_by_key(|(stage, ..)| *stage);
         let is_late = |step: &Step<'_>| step.action == Action::Delete && !early.contains(&step.resource.id);
         let late: Vec<_> = self.steps.extract_if(.., |step| is_late(step)).collect();
@@ -48,7 +54,8 @@ impl<'a> Plan<'a> {
         for (index, (stage, name, mut steps)) in turns.into_iter().enumerate() {
             // Nobody relies on an instance that already fails, unless a healthy one is taken afterwards.
             let is_awaited = stage != Stage::Failing || last_serving.is_some_and(|last| index < last);
-            if stage != Stage::Checks && is_awaited && !self.pools_of(&name).is_empty() {
+            if !name.is_empty() && is_awaited && !deployed.contains(&name) && !self.pools_of(&name).is_empty()
+            {
                 if let Some(first) = steps.iter_mut().find(|step| step.resource.id.kind != "access-key") {
                     first.drains = true;
                 }

@@ -10,7 +10,7 @@ use photon_client::{connect, failure::NotApplied};
 use photon_runtime::output::{printable, remark};
 use plasmavmc_proto::v1::ReadConsoleRequest;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tonic::Code;
 
 use crate::{
@@ -21,10 +21,10 @@ use crate::{
     plan::{Action, Plan, Step},
     pools::{self, Member, Pool},
     syntax,
+    wait::{POLL_INTERVAL, Wait},
     wire::Service::{FiberLb, PlasmaVmc},
 };
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long FiberLB may take to add or move the members of an instance that has a new port.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(30);
 const LOG_BYTES: u64 = 8 << 10;
@@ -50,32 +50,6 @@ struct Live {
 impl Live {
     fn members(&self) -> impl Iterator<Item = (&Pool, &Member)> {
         self.pools.iter().flat_map(|pool| pool.members_of(&self.instance).map(move |member| (pool, member)))
-    }
-}
-
-/// Polls until a deadline, and reports each new reason to wait.
-struct Wait {
-    deadline: Instant,
-    reason: String,
-}
-
-impl Wait {
-    fn new(limit: Duration) -> Self {
-        Self { deadline: Instant::now() + limit, reason: String::new() }
-    }
-
-    /// Returns false if the time is up.
-    async fn continues(&mut self, reason: String) -> bool {
-        let is_new = reason != self.reason;
-        self.reason = reason;
-        if Instant::now() >= self.deadline {
-            return false;
-        }
-        if is_new {
-            remark(&format!("waiting: {}", self.reason));
-        }
-        sleep(POLL_INTERVAL).await;
-        true
     }
 }
 
@@ -129,7 +103,7 @@ impl<'a> Turns<'a> {
         }
         self.mark(&self.live(name).await?, "").await?;
         // The nodes use the member once their own checks agree.
-        let mut wait = Wait { deadline: wait.deadline.max(Instant::now() + MEMBERSHIP_TIMEOUT), ..wait };
+        wait.allow_at_least(MEMBERSHIP_TIMEOUT);
         loop {
             live = self.live(name).await?;
             let Some((pool, _)) = self.staying(&live).find(|(_, member)| !member.is_healthy) else {
@@ -237,7 +211,7 @@ impl<'a> Turns<'a> {
         for member in
             pool.members.iter().filter(|member| member.is_serving() && !member.leads_to(&live.instance))
         {
-            if member.is_healthy && self.check(pool, member).await?.is_none() {
+            if member.is_healthy && pools::check(self.cloud, pool, member).await?.is_none() {
                 return Ok(true);
             }
         }
@@ -322,25 +296,12 @@ impl<'a> Turns<'a> {
     /// Checks each of the instance's members, and describes the first that fails.
     async fn first_failure(&self, live: &Live) -> Result<Option<String>> {
         for (pool, member) in self.staying(live) {
-            if let Some(reason) = self.check(pool, member).await? {
+            if let Some(reason) = pools::check(self.cloud, pool, member).await? {
                 let name = live.instance["name"].text();
                 return Ok(Some(format!("{name} fails the health check of pool {}: {reason}", pool.name)));
             }
         }
         Ok(None)
-    }
-
-    /// Runs a pool's health check now, and returns why it fails.
-    async fn check(&self, pool: &Pool, member: &Member) -> Result<Option<String>> {
-        match self.cloud.call(FiberLb, "CheckMember", json!({ "pool": pool.id, "member": member.id() })).await
-        {
-            Err(error) if has_code(&error, Code::Unimplemented) => Ok(None),
-            // A member gets another ID when it follows its instance to a new port.
-            Err(error) if has_code(&error, Code::NotFound) => Ok(Some("the member is moving".to_owned())),
-            result => {
-                result.map(|check| (check["has_passed"] != true).then(|| check["reason"].text().to_owned()))
-            }
-        }
     }
 
     /// Shows the end of the guest's log, and returns the error that ends the run.

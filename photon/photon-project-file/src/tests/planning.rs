@@ -12,7 +12,7 @@ use crate::{
     export, parse,
     plan::{Action, Options, Plan, Step},
     print::print,
-    resource::{ProjectFile, Resource, of_kind},
+    resource::{Id, ProjectFile, Resource, of_kind},
     state::{Observed, State},
     takeover, wire,
 };
@@ -80,7 +80,8 @@ fn random_file(choices: &[usize]) -> ProjectFile {
 
 fn create(state: &mut State, declared: &Resource, file: &str) {
     for (_, id) in declared.references() {
-        assert!(state.resources.contains_key(&id), "{} is created before {id}", declared.id);
+        let is_provided = id.name.contains(':') || id == Id::new("network", "default");
+        assert!(is_provided || state.resources.contains_key(&id), "{} is created before {id}", declared.id);
     }
     let mut resource = Resource::new(declared.kind, &declared.id.parent, &declared.id.name);
     for field in declared.kind.fields {
