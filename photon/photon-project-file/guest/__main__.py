@@ -32,7 +32,7 @@ def status() -> dict[str, Any]:
     answer: dict[str, Any] = {
         "used_bytes": usage.used,
         "free_bytes": usage.free,
-        "is_set_up": (system.UNITS / "multi-user.target.wants" / system.START_UNIT).is_symlink(),
+        "is_set_up": system.is_set_up(),
         "gets_updates": system.has_updater(),
         "needs_restart": Path("/run/reboot-required").exists(),
     }

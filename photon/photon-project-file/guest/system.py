@@ -61,15 +61,23 @@ ExecStop=python3 -B {PROGRAM} stop
 }
 
 
+def is_set_up() -> bool:
+    return (UNITS / "multi-user.target.wants" / START_UNIT).is_symlink()
+
+
 def set_up(device: str | None, insecure_registries: list[str] | None) -> None:
     """Without a device, the volume is mounted already. Without registries, they stay as they are."""
+    if is_set_up():
+        # The agent answers before a boot has mounted these.
+        succeeds("systemctl", "start", "var-lib-docker.mount", "var-lib-containerd.mount")
     if device:
         mount_volume(device)
+    elif not os.path.ismount(VOLUME):
+        raise Failure("the application's volume is not mounted")
     VOLUME.chmod(0o700)
     copy_program()
     if insecure_registries is not None:
         write(REGISTRIES, json.dumps(insecure_registries))
-    is_new = not (UNITS / START_UNIT).exists()
     changed = [write(Path(path), text) for path, text in SYSTEM_FILES.items()]
     if write_fstab() or any(changed):
         run("systemctl", "daemon-reload")
@@ -80,7 +88,7 @@ def set_up(device: str | None, insecure_registries: list[str] | None) -> None:
     run("systemctl", "restart" if has_moved or is_configured_anew else "start", "docker.service")
     if write(Path("/etc/ssh/sshd_config.d/photon-app.conf"), f"AuthorizedKeysFile .ssh/authorized_keys {KEYS}/%u\n"):
         succeeds("systemctl", "try-reload-or-restart", "ssh.service")
-    if not (UNITS / "multi-user.target.wants" / START_UNIT).is_symlink() or is_new:
+    if not is_set_up():
         run("systemctl", "enable", "--now", "--no-block", START_UNIT)
     os.sync()
 

@@ -31,7 +31,13 @@ const PROGRAM: [(&str, &str); 7] = [
 const INSTALLED: &str = "/srv/photon/program";
 const UPLOAD: &str = "/srv/photon/upload";
 /// Runs a program with its arguments, or exits with [`ABSENT`].
-const RUN: &str = r#"test -e "$1/__main__.py" || exit 97; exec python3 -B "$@""#;
+const RUN: &str = r#"
+if test -e "$1/__main__.py"; then exec python3 -B "$@"; fi
+if grep -qs photon-app /etc/fstab && ! mountpoint -q /srv/photon; then
+    echo "the application's volume is not mounted" >&2
+    exit 1
+fi
+exit 97"#;
 const ABSENT: i32 = 97;
 const PART_BYTES: usize = 4 << 20;
 const CALL_TIMEOUT_S: u32 = 120;
