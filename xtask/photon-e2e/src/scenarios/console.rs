@@ -60,6 +60,10 @@ pub(super) async fn console_forwards_ports_and_creates_lan_networks(run: Run) ->
     run_browser_tests(run, "console/publishing.sh").await
 }
 
+pub(super) async fn console_marks_what_a_project_file_manages(run: Run) -> Result<()> {
+    run_browser_tests(run, "console/project_files.sh").await
+}
+
 pub(super) async fn manual_pictures_are_drawn_from_the_shop(run: Run) -> Result<()> {
     build_image(&run)?;
     run_browser_tests(run, "console/pictures.sh").await

@@ -55,6 +55,11 @@ pub(super) async fn rebuild_replaces_only_the_boot_disk(run: Run) -> Result<()> 
     script(run, "project_files/rebuilds.sh").await
 }
 
+pub(super) async fn next_steps_of_up_work_in_any_order(run: Run) -> Result<()> {
+    build_image(&run)?;
+    script(run, "project_files/next_steps.sh").await
+}
+
 pub(super) async fn files_adopt_and_rename_resources(run: Run) -> Result<()> {
     script(run, "project_files/takeovers.sh").await
 }

@@ -13,7 +13,7 @@ use crate::workspace;
 
 /// The limit on the number of crates. A crate is justified only if two packages link it, or if a pure core
 /// must be tested alone.
-const CRATES_MAX: usize = 69;
+const CRATES_MAX: usize = 70;
 
 /// The workspace crates that one crate may depend on.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -90,7 +90,8 @@ async function check(kind, path, rows, stateOf) {
   }
 }
 
-const loadProblems = async () => (await cloud.call("ProjectProblems/ListProjectProblems", { project: requestProject() })).problems;
+const loadProblems = async () =>
+  (await cloud.call("ProjectProblems/ListProjectProblems", { project: requestProject() })).problems;
 
 async function loadUnhealthy() {
   const problems = loadProblems().catch(() => []);
@@ -101,7 +102,9 @@ async function loadUnhealthy() {
     check("bucket", "storage/bucket", listBuckets(), replicationState),
   ]);
   const resources = results.flatMap((result) => (result.status === "fulfilled" ? result.value : []));
-  const reported = new Set((await problems).map(({ kind, subject }) => `${PROBLEM_KINDS.get(kind)} ${subject.split("/").at(-1)}`));
+  const reported = new Set(
+    (await problems).map(({ kind, subject }) => `${PROBLEM_KINDS.get(kind)} ${subject.split("/").at(-1)}`),
+  );
   const unreported = resources.filter(({ kind, name }) => !reported.has(`${kind} ${name}`));
   return {
     rows: unreported.filter(({ state }) => toneOf(state) === "bad" || toneOf(state) === "warn"),
