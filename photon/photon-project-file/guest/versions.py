@@ -6,6 +6,7 @@ The link `current` on the volume names the version. Whatever follows a switch ca
 import base64
 import json
 import os
+import re
 import shutil
 import time
 from dataclasses import asdict, dataclass, field, fields
@@ -26,6 +27,7 @@ FORMAT = 1
 STABLE_S = 5
 LOG_LINES = 20
 SECRET_LENGTH_MIN = 4
+TERMINAL_CODE = re.compile(r"\x1b\[[0-9;]*[A-Za-z]")
 
 
 @dataclass
@@ -249,6 +251,7 @@ def await_health(version: Version, deadline: float) -> None:
 
 def logs(version: Version) -> str:
     try:
-        return version.hide_secrets(version.compose("logs", "--no-color", "--tail", str(LOG_LINES)))
+        text = version.compose("logs", "--no-color", "--tail", str(LOG_LINES))
     except Failure as failure:
         return f"The logs cannot be read: {failure}"
+    return version.hide_secrets(TERMINAL_CODE.sub("", text))

@@ -18,7 +18,7 @@ unpack() {
 
 unpack postgres postgresql-17
 install -d -o 999 -g 999 -m 700 postgres/var/lib/postgresql/data
-install -d -o 999 -g 999 postgres/run/postgresql
+install -d -o 999 -g 999 postgres/var/run/postgresql
 install /dev/stdin postgres/usr/bin/start << 'END'
 #!/bin/sh -e
 if [ ! -s "$PGDATA/PG_VERSION" ]; then
