@@ -10,12 +10,12 @@ test("a file's resources are marked, and its keys have their names", async () =>
   await editor.go("Networks", "Networks");
   await editor.row("back").getByText("in file store").waitFor();
   assert.doesNotMatch(await editor.row("manual").innerText(), /in file/);
-  await editor.follow("back");
-  await editor.sees("The project file store manages this");
-  await editor.audit("managed-network");
 
-  await editor.go("Storage", "Buckets");
+  await editor.go("Storage");
   await editor.row("media").getByText("in file store").waitFor();
+  await editor.follow("media");
+  await editor.sees("The project file store manages this");
+  await editor.audit("managed-bucket");
   await editor.go("Storage", "Access keys");
   await editor.row("uploads").getByText("in file store").waitFor();
 });
