@@ -217,6 +217,12 @@ impl<'a> Plan<'a> {
         self.steps.is_empty() && self.takeovers.is_empty()
     }
 
+    /// Whether a resource goes for good.
+    pub(crate) fn prunes(&self, id: &Id) -> bool {
+        let deletes = |step: &Step<'_>| step.action == Action::Delete && step.resource.id == *id;
+        !self.file.resources.contains_key(id) && self.steps.iter().any(deletes)
+    }
+
     /// Returns a step for each resource of the file, even if it is unchanged.
     fn changes(&self, desired: &[&'a Resource]) -> Steps<'a> {
         let mut steps = Steps::new();

@@ -100,9 +100,7 @@ impl Plan<'_> {
                     names.retain(|name| !leaving.contains(name));
                 }
                 // A pool that goes for good has lost its listeners before.
-                let pool = Id::new("pool", &id.parent);
-                let is_pruned = !self.file.resources.contains_key(&pool)
-                    && self.steps.iter().any(|other| other.resource.id == pool);
+                let is_pruned = self.prunes(&Id::new("pool", &id.parent));
                 emptied.extend((had_members && names.is_empty() && !is_pruned).then(|| id.parent.clone()));
             }
             _ => {}

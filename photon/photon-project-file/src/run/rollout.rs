@@ -20,6 +20,7 @@ use crate::{
     json::Json as _,
     plan::{Action, Plan, Step},
     pools::{self, Member, Pool},
+    resource::Id,
     syntax,
     wire::Service::{FiberLb, PlasmaVmc},
 };
@@ -213,8 +214,11 @@ impl<'a> Turns<'a> {
         loop {
             let live = self.live(name).await?;
             let mut needed = None;
-            for (pool, member) in live.members().filter(|_| !self.rollout.health_timeout.is_zero()) {
+            // Without a health check, an instance that is off counts as healthy.
+            let may_serve = !self.rollout.health_timeout.is_zero() && live.instance["power"] != "off";
+            for (pool, member) in live.members().filter(|_| may_serve) {
                 if member.is_serving()
+                    && !self.plan.prunes(&Id::new("pool", &pool.name))
                     && !announced.contains(&pool.balancer)
                     && !self.has_other(pool, &live).await?
                 {
