@@ -43,7 +43,7 @@ def begin(job_id: str, name: str, arguments: str) -> None:
             write(OWNER, deployment)
             run("systemctl", "stop", "photon-app-job-*")
         elif not OWNER.exists() or OWNER.read_text(encoding="ascii") != deployment:
-            raise Failure("another deployment has begun meanwhile")
+            raise Failure("another deployment has started meanwhile")
         JOBS.mkdir(mode=0o700, exist_ok=True)
         write(JOBS / f"{job_id}.json", arguments)
         output = f"StandardOutput=append:{JOBS / job_id}.log"

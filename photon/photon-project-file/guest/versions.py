@@ -45,7 +45,7 @@ class Version:
     has_started: bool = False
     # The services that have done their work, such as a migration.
     finished: list[str] = field(default_factory=list)
-    # "passed", "failed", or empty until the checks have ended.
+    # "passed", "failed", or empty until the checks are complete.
     outcome: str = ""
     # The ID of the snapshot that has the last earlier version which passed.
     undo_snapshot: str = ""

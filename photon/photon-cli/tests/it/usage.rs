@@ -269,6 +269,7 @@ fn help_shows_examples() {
           diff    Show what applying a project file would change, restart and destroy
           apply   Validate a project file, and change the project to match it
           export  Print the project as a project file, without secrets
+          app     Manage the Compose applications of project files
 
         Access commands:
           project  Manage projects, each with its own buckets, load balancers, networks and instances

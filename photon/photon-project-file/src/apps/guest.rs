@@ -60,7 +60,7 @@ pub struct Status {
     pub gets_updates: bool,
     /// Whether an update needs a restart.
     pub needs_restart: bool,
-    /// Of the version's first checks: `passed`, `failed`, or empty until they have ended.
+    /// Of the version's first checks: `passed`, `failed`, or empty until they are complete.
     pub outcome: String,
     /// The containers.
     pub services: Vec<Service>,
@@ -140,7 +140,7 @@ impl Guest {
     /// Installs this release's program. Its first job ends those of an earlier deployment.
     pub(super) async fn take_over(&self, patience: Duration) -> Result<()> {
         let archive = bundle::archive(PROGRAM.iter().map(|(name, text)| (*name, text.as_bytes(), false)))?;
-        let script = r#"mkdir -p "$1" && tar --extract --touch --directory "$1""#;
+        let script = r#"mkdir -p "$1" && tar -xmC "$1""#;
         let result = self.run(script, &[&self.program()], archive, patience).await;
         output(result.with_context(|| {
             format!("the guest's agent does not answer; its log may say why: photon vm logs {}", self.name)

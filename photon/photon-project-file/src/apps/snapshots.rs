@@ -44,7 +44,7 @@ pub(super) async fn list(guest: &Guest, purpose: Purpose, cloud: &Cloud) -> Resu
     Ok(snapshots)
 }
 
-/// Fails if the project's quota has no room for a snapshot, so that nothing is stopped in vain.
+/// Fails if a snapshot would exceed the project's quota, so that nothing is stopped in vain.
 pub(super) async fn ensure_room(guest: &Guest, cloud: &Cloud) -> Result<()> {
     let instance = cloud.call(PlasmaVmc, "GetInstance", json!({ "instance": guest.id })).await?;
     let gib = instance["volumes"].items().iter().map(|disk| disk["size_bytes"].number().div_ceil(GIB)).sum();

@@ -81,10 +81,10 @@ pub async fn undo(request: &Undo, cloud: &Cloud) -> Result<()> {
 async fn target(guest: &Guest, recorded: Option<&str>, reverses: bool, cloud: &Cloud) -> Result<Value> {
     let name = &guest.name;
     let purpose = if reverses { Purpose::Reverse } else { Purpose::Undo };
-    let wanted = recorded.filter(|_| !reverses);
+    let required_id = recorded.filter(|_| !reverses);
     let mut snapshots = snapshots::list(guest, purpose, cloud).await?.into_iter();
-    let found = snapshots.find(|snapshot| wanted.is_none_or(|id| snapshot["id"] == id));
-    let reason = match wanted {
+    let found = snapshots.find(|snapshot| required_id.is_none_or(|id| snapshot["id"] == id));
+    let reason = match required_id {
         _ if reverses => format!("{name} has no undo to reverse"),
         Some("") => format!("{name} has no earlier version that passed its checks"),
         _ => format!(

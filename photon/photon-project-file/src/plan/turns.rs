@@ -52,7 +52,7 @@ impl<'a> Plan<'a> {
         let late: Vec<_> = self.steps.extract_if(.., |step| is_late(step)).collect();
         let last_serving = turns.iter().rposition(|(stage, ..)| *stage == Stage::Serving);
         for (index, (stage, name, mut steps)) in turns.into_iter().enumerate() {
-            // Nobody relies on an instance that already fails, unless a healthy one is taken afterwards.
+            // An instance that already fails is not awaited, unless a healthy one is taken afterwards.
             let is_awaited = stage != Stage::Failing || last_serving.is_some_and(|last| index < last);
             if !name.is_empty() && is_awaited && !deployed.contains(&name) && !self.pools_of(&name).is_empty()
             {

@@ -127,7 +127,7 @@ fn rebuild(job: &Job<'_>, user_data: Value) -> Call {
     job.call("RebuildInstance", request)
 }
 
-/// Whoever has launched the instance keeps their access, unless the file says `no-key`.
+/// The user who launched the instance keeps access, unless the file says `no-key`.
 fn instance_keys(job: &Job<'_>) -> Value {
     let listed = job.value("key");
     let mut names = listed.texts();

@@ -1,5 +1,5 @@
 #!/bin/bash
-# A rebuild replaces only the boot disk, and a backup takes it back. SSH keys change without one.
+# A rebuild replaces only the boot disk, and a restore undoes it. SSH keys change without one.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/lan.sh"
 
