@@ -10,9 +10,7 @@ const RTF_REJECT: u32 = 0x200;
 
 /// Returns the address of the default route's interface, preferring IPv4, or `None` without a default route.
 pub fn find() -> Option<IpAddr> {
-    let read = |table: &str| fs::read_to_string(table).unwrap_or_default();
-    let ipv4_table = read("/proc/net/route");
-    let ipv6_table = read("/proc/net/ipv6_route");
+    let [ipv4_table, ipv6_table] = read_tables();
     let ipv4_address = default_interface(&ipv4_table, parse_ipv4_default_route)
         .and_then(|name| interface_address(name, IpAddr::is_ipv4));
     ipv4_address.or_else(|| {
@@ -21,27 +19,48 @@ pub fn find() -> Option<IpAddr> {
     })
 }
 
-/// The metric and interface of a default route.
-type Route<'a> = (u32, &'a str);
+/// Returns the interface of the default route, preferring IPv4, and its gateway if it has one.
+pub fn gateway() -> Option<(String, Option<IpAddr>)> {
+    let [ipv4_table, ipv6_table] = read_tables();
+    let ipv4_route = best_route(&ipv4_table, parse_ipv4_default_route);
+    let (_, interface, gateway) = ipv4_route.or_else(|| best_route(&ipv6_table, parse_ipv6_default_route))?;
+    Some((interface.to_owned(), Some(gateway).filter(|gateway| !gateway.is_unspecified())))
+}
+
+fn read_tables() -> [String; 2] {
+    ["/proc/net/route", "/proc/net/ipv6_route"].map(|table| fs::read_to_string(table).unwrap_or_default())
+}
+
+/// The metric, interface and gateway of a default route.
+type Route<'a> = (u32, &'a str, IpAddr);
+
+fn best_route<'a>(
+    table: &'a str,
+    parse_route: impl Fn(&[&'a str]) -> Option<Route<'a>>,
+) -> Option<Route<'a>> {
+    table.lines().filter_map(|line| parse_route(&line.split_whitespace().collect::<Vec<_>>())).min()
+}
 
 /// Returns the interface of the default route with the lowest metric.
 fn default_interface<'a>(
     table: &'a str,
     parse_route: impl Fn(&[&'a str]) -> Option<Route<'a>>,
 ) -> Option<&'a str> {
-    let routes = table.lines().filter_map(|line| parse_route(&line.split_whitespace().collect::<Vec<_>>()));
-    routes.min().map(|(_, interface)| interface)
+    best_route(table, parse_route).map(|(_, interface, _)| interface)
 }
 
 fn parse_ipv4_default_route<'a>(fields: &[&'a str]) -> Option<Route<'a>> {
-    let [interface, "00000000", _, flags, _, _, metric, "00000000", ..] = fields else { return None };
-    is_usable(flags).then_some((metric.parse().ok()?, *interface))
+    let [interface, "00000000", gateway, flags, _, _, metric, "00000000", ..] = fields else { return None };
+    // The kernel prints the bytes of the address as a native number.
+    let gateway = u32::from_str_radix(gateway, 16).ok()?.to_ne_bytes();
+    is_usable(flags).then_some((metric.parse().ok()?, *interface, gateway.into()))
 }
 
 fn parse_ipv6_default_route<'a>(fields: &[&'a str]) -> Option<Route<'a>> {
-    let [destination, "00", _, _, _, metric, _, _, flags, interface] = fields else { return None };
+    let [destination, "00", _, _, gateway, metric, _, _, flags, interface] = fields else { return None };
     let is_default = destination.bytes().all(|digit| digit == b'0') && is_usable(flags);
-    is_default.then_some((u32::from_str_radix(metric, 16).ok()?, *interface))
+    let gateway = u128::from_str_radix(gateway, 16).ok()?.to_be_bytes();
+    is_default.then_some((u32::from_str_radix(metric, 16).ok()?, *interface, gateway.into()))
 }
 
 fn is_usable(flags: &str) -> bool {

@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     Impact, MESSAGE_BYTES_MAX, NodeLoss, PORTS_MAX, PublicPort, ResourceProblem,
     v1::{
-        Empty, Prediction, PublicPorts, ResourceProblems,
+        Empty, Prediction, PublicPorts, ResourceProblems, StartFailure,
         checks_server::{Checks, ChecksServer},
     },
 };
@@ -34,6 +34,9 @@ pub trait Checker: Send + Sync + 'static {
     async fn public_ports(&self) -> Result<Vec<PublicPort>, Status> {
         Ok(Vec::new())
     }
+
+    /// Learns whether a process of this node would fail to start again. A failure is repeated while it lasts.
+    fn set_start_failure(&self, _is_present: bool) {}
 }
 
 /// Adds the `Checks` service to a control API.
@@ -92,6 +95,12 @@ impl Checks for Api {
             port.project = self.project_name(&port.project_id);
         }
         Ok(Response::new(PublicPorts { ports }))
+    }
+
+    async fn report_start_failure(&self, request: Request<StartFailure>) -> Result<Response<Empty>, Status> {
+        authorize(principal(&request)?, Action::Admin, &Resource::Cluster)?;
+        self.checker.set_start_failure(request.get_ref().is_present);
+        Ok(Response::new(Empty::default()))
     }
 }
 

@@ -34,7 +34,7 @@ pub use self::{
     common::{AuthConfig, CommonRef, HasCommon, LogConfig, LogFormat, ServerConfig, TlsConfig},
     error::{ConfigError, Origin},
     keys::keys,
-    preflight::{check_address, check_writable_dir},
+    preflight::{check_address, check_writable_dir, lacks_inodes},
 };
 
 #[allow(deprecated, reason = "released names keep their paths")]

@@ -4,28 +4,35 @@
 //! health read the same state, so they cannot disagree.
 
 mod grpc;
+mod rehearsal;
 mod report;
 mod warning;
 
 use std::{
     collections::BTreeMap,
     panic::{RefUnwindSafe, UnwindSafe},
+    sync::Arc,
 };
 
 use serde::Serialize;
 use tokio::sync::watch;
 
 pub(crate) use self::{grpc::Server, report::ProcessInfo};
-pub use self::{report::PROCESS_METADATA, warning::Warning};
+pub use self::{
+    rehearsal::{OVERDUE_NOTICE, REHEARSAL_WAIT, REHEARSE_METADATA, Rehearsal},
+    report::PROCESS_METADATA,
+    warning::Warning,
+};
 
 /// The readiness of the process. Clones share the state.
 #[derive(Debug, Clone)]
 pub struct Health {
     readiness: watch::Sender<Readiness>,
-    fixes: warning::Fixes,
+    details: warning::Details,
+    rehearsals: Arc<rehearsal::Rehearsals>,
 }
 
-// These traits are released. The lock of the fixes lacks them, but a panic cannot leave its map half updated.
+// These traits are released. The locks lack them, but a panic cannot leave their contents half updated.
 impl UnwindSafe for Health {}
 impl RefUnwindSafe for Health {}
 
@@ -57,7 +64,11 @@ pub struct Condition {
 
 impl Default for Health {
     fn default() -> Self {
-        Self { readiness: watch::Sender::new(Readiness::default()), fixes: warning::Fixes::default() }
+        Self {
+            readiness: watch::Sender::new(Readiness::default()),
+            details: Arc::default(),
+            rehearsals: Arc::default(),
+        }
     }
 }
 

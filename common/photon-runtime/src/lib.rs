@@ -51,6 +51,7 @@ mod principal;
 mod process;
 mod ready_probe;
 mod reload;
+mod restart;
 pub mod roster;
 mod run;
 mod sealing;

@@ -10,23 +10,19 @@ use clap::{ArgMatches, Args, Command, FromArgMatches as _, value_parser};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::{
-    auth::Authenticator,
-    config::{
-        ConfigError, HasCommon as _, Sources, check_address, load, misspelled_variable_warnings, schema,
-    },
+    config::{ConfigError, HasCommon as _, Sources, load, misspelled_variable_warnings, schema},
     errors::{BoxError, chain},
     exit::end_process,
     open_files,
     operator::{Exit, Shell, completions, manual, usage},
     output::{bytes, line, remark},
     process::Process,
-    ready_probe,
+    ready_probe, restart,
     secret::hide,
     service::Service,
     start_error::StartError,
     takeover::{reload_signal, spawn_successors},
     telemetry,
-    tls::Tls,
 };
 
 /// Run the server.
@@ -141,12 +137,7 @@ fn warn(message: &str) {
 fn check_config<S: Service>(args: ServeArgs) -> Result<(), Failure> {
     let config = load_config::<S>(args)?;
     open_files::raise();
-    let common = config.common();
-    let tls = Tls::load(common.tls, common.auth, S::NAME)?;
-    Authenticator::load(common.auth)?;
-    common.auth.machines_file.as_deref().map(crate::roster::Roster::read).transpose()?;
-    check_address("server.listen", common.server.listen)?;
-    check_address("server.admin_listen", common.server.admin_listen)?;
+    let tls = restart::check_common(S::NAME, &config.common())?;
     S::examine(&config, tls.as_ref())?.iter().for_each(|warning| warn(warning));
     line(&format!("{}: the configuration is valid", S::NAME)).map_err(|error| Failure::Run(error.into()))
 }
@@ -167,6 +158,7 @@ fn check_ready<S: Service>(args: ServeArgs) -> Result<(), Failure> {
 }
 
 fn serve<S: Service>(args: ServeArgs) -> Result<(), Failure> {
+    let sources = Sources::of_process(S::NAME, args.config.clone(), args.set.clone());
     let config = load_config::<S>(args)?;
     telemetry::init(config.common().log, S::LOG_UNLESS_TOLD)?;
     open_files::raise();
@@ -174,13 +166,13 @@ fn serve<S: Service>(args: ServeArgs) -> Result<(), Failure> {
         .enable_all()
         .build()
         .map_err(|error| Failure::Start(error.into()))?;
-    let result = runtime.block_on(run_until_signal::<S>(config));
+    let result = runtime.block_on(run_until_signal::<S>(config, sources));
     // The drain has already reported unfinished tasks. Blocking work must not delay the exit.
     runtime.shutdown_background();
     result
 }
 
-async fn run_until_signal<S: Service>(config: S::Config) -> Result<(), Failure> {
+async fn run_until_signal<S: Service>(config: S::Config, sources: Sources) -> Result<(), Failure> {
     let mut signals = Signals::new().map_err(|error| Failure::Start(error.into()))?;
     let hangups = reload_signal(S::takeover_folder(&config).is_some());
     let process = tokio::select! {
@@ -193,6 +185,7 @@ async fn run_until_signal<S: Service>(config: S::Config) -> Result<(), Failure> 
     let process = process?;
     tracing::info!(service = S::NAME, grpc = %process.grpc_address(), admin = %process.admin_address(), "serving");
     let shutdown = process.shutdown().clone();
+    let rehearsals = Box::pin(restart::rehearse(process.health().clone(), sources, restart::check::<S>));
     let second_signal = async {
         tracing::info!(signal = signals.next().await, "shutting down; a second signal exits immediately");
         shutdown.request();
@@ -201,6 +194,7 @@ async fn run_until_signal<S: Service>(config: S::Config) -> Result<(), Failure> 
     tokio::select! {
         result = process.wait() => result.map_err(|error| Failure::Run(error.into())),
         never = spawn_successors(hangups) => match never {},
+        never = rehearsals => match never {},
         name = second_signal => Err(Failure::Run(format!("a second signal ({name}) interrupted the drain").into())),
     }
 }

@@ -58,6 +58,15 @@ pub trait Service: 'static {
         Ok(Vec::new())
     }
 
+    /// Like [`Service::examine`], for the running process, which rehearses its next start. Override it to omit
+    /// faults that the service starts with, and reports itself.
+    ///
+    /// # Errors
+    /// Any problem that would prevent startup.
+    fn rehearse(config: &Self::Config, tls: Option<&Tls>) -> Result<(), StartError> {
+        Self::examine(config, tls).map(drop)
+    }
+
     /// The private directory in which a new process finds the running one's takeover socket. A service that
     /// returns a directory must call [`Takeover::succeed`] as soon as it is ready for clients. `None`
     /// disables takeover: each process must exit before the next starts, and SIGHUP terminates it.

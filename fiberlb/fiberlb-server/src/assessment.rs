@@ -111,6 +111,7 @@ fn all_problems(
         let remote = broken.remove(&site.id).unwrap_or_default();
         problems.extend(outages::problem(&site, nodes, now_unix_ms).map(|problem| (site.id, problem)));
         problems.extend(outages::port_problem(&site, nodes).map(|problem| (site.id, problem)));
+        problems.extend(outages::node_problem(&site, nodes).map(|problem| (site.id, problem)));
         problems.extend(references::problem(&site, remote).map(|problem| (site.id, problem)));
     }
     for &id in plan.source.certificates.keys() {

@@ -77,6 +77,7 @@ impl Predictor<'_> {
             let list: Vec<String> = addresses.iter().map(IpAddr::to_string).collect();
             let mut impact = impact(*best, &format!("its name servers are only at {}", list.join(", ")));
             impact.is_expected = addresses.len() == 1;
+            impact.is_inherited = list.iter().all(|address| self.earlier.contains_key(address.as_str()));
             return Some(impact);
         }
         if !self.has_server {

@@ -82,20 +82,26 @@ impl Service for LightningStor {
         config.metadata.validate().map_err(metadata_config_error)
     }
 
-    fn examine(config: &Config, _tls: Option<&Tls>) -> Result<Vec<String>, StartError> {
-        check_address("s3.listen", config.s3.listen)?;
+    fn examine(config: &Config, tls: Option<&Tls>) -> Result<Vec<String>, StartError> {
+        Self::rehearse(config, tls)?;
         let key = if config.disks.folders.is_empty() { "data_dir" } else { "disks.folders" };
         let Selection { accepted, refused } = folders::select(config);
         accepted.iter().try_for_each(|(dir, _)| check_writable_dir(key, dir))?;
+        let refused = refused.iter().filter(|(_, objection)| *objection != Objection::Disabled);
+        Ok(refused
+            .map(|(dir, objection)| format!("{key}: {} is not used, because {objection}", dir.display()))
+            .collect())
+    }
+
+    /// Omits the disks, because the service starts without one that has failed.
+    fn rehearse(config: &Config, _tls: Option<&Tls>) -> Result<(), StartError> {
+        check_address("s3.listen", config.s3.listen)?;
         SealingKeys::read(SEALING_KEYS, &config.sealing_keys_file)?;
         if let Some(dir) = &config.metadata.data_dir {
             check_writable_dir("metadata.data_dir", dir)?;
         }
         config.metadata.examine().map_err(metadata_config_error)?;
-        let refused = refused.iter().filter(|(_, objection)| *objection != Objection::Disabled);
-        Ok(refused
-            .map(|(dir, objection)| format!("{key}: {} is not used, because {objection}", dir.display()))
-            .collect())
+        Ok(())
     }
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {

@@ -9,6 +9,7 @@ mod catalog;
 mod checks;
 pub(crate) mod cloud;
 pub(crate) mod dump;
+mod hazards;
 pub(crate) mod holds;
 pub(crate) mod instances;
 mod job;
@@ -235,7 +236,7 @@ async fn create_manual(cloud: &Cloud<'_>, arguments: Create, output: Output) -> 
     let Some(target) = cloud.control.find_target(&destination).await? else {
         announce_archive(&destination, scope.is_everything())?;
         let dir = Location::parse(&destination, &access.s3)?;
-        let backup =
+        let (backup, _hazard) =
             create(cloud.workspace, &cloud.admin, &dir, archive::MANUAL, &access.passphrase()?).await?;
         return Ok(output.row(&backup)?);
     };
@@ -263,14 +264,15 @@ fn ensure_not_restoring(workspace: &Workspace) -> Result<()> {
     Ok(())
 }
 
-/// Writes an archive into a directory. `kind` becomes part of its name.
+/// Writes an archive into a directory. `kind` becomes part of its name. Also returns why the archive would not
+/// outlive the cloud, if so.
 pub(crate) async fn create(
     workspace: &Workspace,
     admin: &Admin,
     dir: &Location,
     kind: &str,
     passphrase: &str,
-) -> Result<BackupRow> {
+) -> Result<(BackupRow, String)> {
     ensure_not_restoring(workspace)?;
     let mounts = Mounts::read(workspace)?;
     let stores = Stores::locate(admin).await?;
@@ -295,16 +297,22 @@ pub(crate) async fn create(
         ));
     }
     result.with_context(|| format!("no backup was written to {dir}"))?;
-    note_backup(workspace, backup.created_unix_ms);
+    // The archive from before a restore belongs in the data directory.
+    let is_local_copy = kind == archive::BEFORE_RESTORE;
+    let hazard =
+        if is_local_copy { "it is a local copy".to_owned() } else { hazards::check(admin, &file).await };
+    note_backup(workspace, backup.created_unix_ms, &hazard);
     if let Err(error) = mounts.remember(dir) {
         remark(&format!("cannot record the mount point of {dir}: {error:#}"));
     }
-    Ok(backup)
+    Ok((backup, hazard))
 }
 
-fn note_backup(workspace: &Workspace, created_unix_ms: u64) {
-    if let Err(error) =
-        fs::write(workspace.data().join(photon_cluster::LAST_BACKUP_FILE), created_unix_ms.to_string())
+/// Records a backup for `photon doctor`, if it would outlive the cloud.
+fn note_backup(workspace: &Workspace, created_unix_ms: u64, hazard: &str) {
+    if hazard.is_empty()
+        && let Err(error) =
+            fs::write(workspace.data().join(photon_cluster::LAST_BACKUP_FILE), created_unix_ms.to_string())
     {
         remark(&format!("cannot record this backup for `photon doctor`: {error}"));
     }

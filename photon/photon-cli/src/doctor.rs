@@ -3,7 +3,6 @@
 //! A member, or an operator who passes `--project`, gets the problems of that project's resources.
 //! If no voter's control component answers, the same probes and rules run in this process.
 
-mod overlay;
 mod own_address;
 
 use std::time::Duration;
@@ -14,12 +13,11 @@ use photon_cluster::{
         ListProblemsResponse, ListProjectProblemsRequest, ListProjectProblemsResponse, Problem,
         project_problems_client::ProjectProblemsClient,
     },
-    problems::is_error,
+    problems::{is_error, rehearsals},
 };
 use serde::Serialize;
 
 use crate::{
-    connect::{Credentials, failover},
     context::{self, Context},
     output::{Output, Row, remark},
     selection, status,
@@ -27,8 +25,8 @@ use crate::{
     user::Voter,
 };
 
-/// How long a voter may need for an evaluation while other nodes do not answer.
-const EVALUATION_TIME: Duration = Duration::from_secs(10);
+/// How long a voter may need for the rehearsals and an evaluation while other nodes do not answer.
+const EVALUATION_TIME: Duration = Duration::from_secs(25);
 
 #[derive(Debug, Serialize)]
 struct Finding {
@@ -76,10 +74,9 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -
     if let Some(project) = selection::project() {
         return print_project(fetch_project(&context, project, timeout_s).await?, output);
     }
-    let credentials = Credentials::read(&context)?;
     let timeout = Duration::from_secs(timeout_s);
     let prober = status::prober(&context, timeout)?;
-    let voters = status::prober(&context, timeout + EVALUATION_TIME)?;
+    let voters = status::prober(&context, timeout + EVALUATION_TIME)?.with_rehearsals();
     let (processes, listed) =
         tokio::join!(status::probe_cloud(&prober, &context), status::fetch_problems(&voters, true));
     let processes = processes?;
@@ -96,6 +93,8 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -
         Some(listed) => listed,
         None => {
             remark("No voter supplied the cloud's list of problems, so the checks run on this host.");
+            rehearsals::run(&prober, &processes).await;
+            let processes = status::probe_cloud(&prober, &context).await?;
             ListProblemsResponse { problems: prober.check(&processes).await, ..Default::default() }
         }
     };
@@ -108,12 +107,6 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -
                 .into_iter()
                 .filter(|problem| is_error(problem) && !hidden_ids.contains(&problem.id)),
         );
-    }
-    if !failover::is_forwarded(&context) {
-        let is_shown = |problem: &Problem| {
-            !hidden_ids.contains(&format!("{}/prismnet/{}", problem.kind, problem.subject))
-        };
-        problems.extend(overlay::probe(&credentials, &processes, timeout).await.into_iter().filter(is_shown));
     }
     if !processes.iter().all(|row| row.is_ready()) {
         own_address::explain(&context, &mut problems);
@@ -133,9 +126,24 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -
         remark(&format!("Silenced: {}; see: photon silence list", names.join(", ")));
     }
     ensure_no_errors(&problems)?;
-    let verdict = if silenced.iter().any(is_error) { "All errors are silenced" } else { "No errors" };
-    remark(&format!("{verdict}. `photon storage doctor` checks every object."));
+    remark(&verdict(&problems, &silenced));
     Ok(())
+}
+
+/// Returns the last line for a list without errors.
+fn verdict(warnings: &[Problem], silenced: &[Problem]) -> String {
+    match warnings.len() {
+        0 if silenced.is_empty() => {
+            "No errors or warnings. `photon storage doctor` checks every object.".to_owned()
+        }
+        0 => "All problems are silenced. `photon storage doctor` checks every object.".to_owned(),
+        1 => "1 warning needs attention.".to_owned(),
+        count => format!("{count} warnings need attention."),
+    }
+}
+
+fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 async fn fetch_project(
@@ -151,10 +159,12 @@ async fn fetch_project(
 fn print_project(listed: ListProjectProblemsResponse, output: Output) -> Result<()> {
     let ListProjectProblemsResponse { problems, project, .. } = listed;
     print(&problems, output)?;
-    if problems.is_empty() {
-        remark(&format!("Project {project} has no problems."));
+    ensure_no_errors(&problems)?;
+    match problems.is_empty() {
+        true => remark(&format!("Project {project} has no problems.")),
+        false => remark(&verdict(&problems, &[])),
     }
-    ensure_no_errors(&problems)
+    Ok(())
 }
 
 fn print(problems: &[Problem], output: Output) -> Result<()> {
@@ -167,6 +177,11 @@ fn print(problems: &[Problem], output: Output) -> Result<()> {
 
 fn ensure_no_errors(problems: &[Problem]) -> Result<()> {
     let errors = problems.iter().filter(|problem| is_error(problem)).count();
-    ensure!(errors == 0, "{errors} of {} findings are errors", problems.len());
+    ensure!(
+        errors == 0,
+        "found {} and {}",
+        count(errors, "error"),
+        count(problems.len() - errors, "warning")
+    );
     Ok(())
 }

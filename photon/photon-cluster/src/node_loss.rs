@@ -13,6 +13,7 @@ use std::{collections::BTreeSet, time::Duration};
 use photon_checks::{Impact, Kind, Node, NodeLoss, Outcome};
 use photon_join_proto::cloud::{NodeCheck, Tolerance};
 
+pub(crate) use self::report::noun;
 pub use self::report::{describe, is_lost, is_unknown, works};
 use crate::problems::{
     Prober, ProcessRow, Quorum,
@@ -66,10 +67,19 @@ impl<'a> Predictor<'a> {
 
     /// Says what happens without the nodes of these names.
     pub async fn check(&self, names: &[&str], departure: Departure) -> NodeCheck {
+        let mut loss = self.predict(names, departure).await;
+        if departure == Departure::PowerLoss {
+            check_restart(&mut loss, self.processes);
+        }
+        report::summarize(loss)
+    }
+
+    /// Returns the loss of these nodes, with its impacts on the stores and the services' resources.
+    pub(crate) async fn predict(&self, names: &[&str], departure: Departure) -> NodeLoss {
         let mut loss = NodeLoss::new(self.nodes.clone(), names);
         check_quorum(&mut loss, self.processes, departure);
         self.ask_services(&mut loss).await;
-        report::summarize(loss)
+        loss
     }
 
     /// Finds how many further nodes may fail at once.
@@ -129,7 +139,18 @@ impl<'a> Predictor<'a> {
 
 impl tolerance::Check for Predictor<'_> {
     async fn without(&self, names: &[&str]) -> NodeCheck {
-        self.check(names, Departure::PowerLoss).await
+        report::summarize(self.predict(names, Departure::PowerLoss).await)
+    }
+}
+
+/// Adds an impact for each lost node that would not return.
+fn check_restart(loss: &mut NodeLoss, processes: &[ProcessRow]) {
+    for node in loss.nodes.iter().filter(|node| node.is_lost) {
+        let mut rows = processes.iter().filter(|row| row.node.as_ref() == Some(&node.name));
+        if let Some(failure) = rows.find_map(ProcessRow::start_failure) {
+            let impact = Impact::new(Kind::Nodes, Outcome::Unavailable, &node.name, failure);
+            loss.earlier.push(impact.with_ids("", &node.name));
+        }
     }
 }
 

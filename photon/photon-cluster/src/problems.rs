@@ -4,11 +4,13 @@
 //! voter does this periodically. The CLI does it once when no voter answers.
 
 pub mod findings;
+pub mod losses;
 pub mod ports;
 pub mod prober;
 pub mod processes;
 pub mod quorum;
 mod refused_store;
+pub mod rehearsals;
 pub mod resources;
 pub mod rules;
 
@@ -68,7 +70,20 @@ fn one_line(text: &str) -> String {
 
 /// Puts errors before warnings, and causes before their symptoms.
 pub fn sort(problems: &mut [Problem]) {
-    const CAUSES: [&str; 7] = ["disk", "clock", "certificate", "database", "node", "quorum", "process"];
+    const CAUSES: [&str; 12] = [
+        "disk",
+        "inodes",
+        "clock",
+        "certificate",
+        "database",
+        "address-conflict",
+        "link",
+        "large-packets",
+        "packet-loss",
+        "node",
+        "quorum",
+        "process",
+    ];
     problems.sort_by_cached_key(|problem| {
         let rank = CAUSES.iter().position(|kind| *kind == problem.kind).unwrap_or(CAUSES.len());
         (!is_error(problem), rank, problem.id.clone())

@@ -1,6 +1,6 @@
 //! Startup of the `photon-join` service on voters and workers.
 
-use std::{ops::RangeInclusive, sync::Arc};
+use std::{ops::RangeInclusive, path::Path, sync::Arc};
 
 use metadata_store::{LazyStore, StoreGuard};
 use photon_cluster::addresses::{self, ClaimService};
@@ -18,7 +18,7 @@ use crate::{
     config::Config,
     control::{
         Control,
-        problems::{crashes, executable},
+        problems::{boot, crashes, executable},
     },
     credentials::CredentialStore,
     migrations::MigrationWatcher,
@@ -97,6 +97,8 @@ impl Service for PhotonJoin {
         let histories = config.join.credentials.with_file_name("ends");
         spawn_until_shutdown(&context, "crashes", crashes::report(histories, context.health.notice("crash")));
         spawn_until_shutdown(&context, "executable", executable::report(context.health.notice("version")));
+        let data_dir = config.join.credentials.parent().map(Path::to_owned).unwrap_or_default();
+        spawn_until_shutdown(&context, "boot", boot::rehearse(data_dir, context.health.clone()));
         let watched_projects = Projects::clone(&projects);
         let serve = |records, control| {
             let api = Api::new(records, control, &config.join, Projects::clone(&projects), console, &context);

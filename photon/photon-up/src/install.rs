@@ -34,7 +34,7 @@ use crate::{
     units::{self, BACKUP_TIMER, GUESTS_UNIT, MIGRATION_UNIT, PROMOTION_UNIT, TARGET, USER},
 };
 
-const UNIT_DIR: &str = "/etc/systemd/system";
+pub(crate) const UNIT_DIR: &str = "/etc/systemd/system";
 /// Exists if the host was booted with systemd (sd_booted(3)).
 const SYSTEMD_RUNTIME_DIR: &str = "/run/systemd/system";
 /// This executable is copied here if units cannot access its current location.

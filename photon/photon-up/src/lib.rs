@@ -34,6 +34,7 @@ pub mod process;
 mod promotion;
 mod readiness;
 pub mod recovery;
+mod rehearsal;
 mod renumbering;
 pub mod schedule;
 mod signals;

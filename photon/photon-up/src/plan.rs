@@ -26,9 +26,15 @@ pub(crate) fn plan(paths: &Paths, requested: Option<u16>) -> Result<Layout> {
             paths.data.display()
         );
     }
-    Backends::from_paths(paths).chainfire_services()?;
     let nodes = stored.or(requested).unwrap_or(1);
+    let layout = stored_layout(paths, nodes)?;
     write(&file, &format!("{nodes}\n"), PUBLIC_MODE)?;
+    Ok(layout)
+}
+
+/// Returns the layout that the files in the data directory describe. It writes nothing.
+pub(crate) fn stored_layout(paths: &Paths, nodes: u16) -> Result<Layout> {
+    Backends::from_paths(paths).chainfire_services()?;
     // Network interfaces and eBPF programs require root.
     let is_root = geteuid().is_root();
     let defaults = layout(paths, nodes, is_root, is_root && on_path(QEMU));

@@ -50,6 +50,8 @@ enum Event {
     Migrated,
     /// A database is about to start, and must not replace lost data by an empty one.
     CheckData,
+    /// A running node checks that it would start again. FILE is its data directory.
+    Rehearse,
 }
 
 impl UnitEvent {
@@ -71,6 +73,7 @@ impl UnitEvent {
                 Backends::beside(&self.file).context("the file belongs to no node")?.apply_request()
             }
             Event::CheckData => self.check_data(),
+            Event::Rehearse => crate::rehearsal::run(&self.file),
             Event::Ended => self.stop_removed_node().and_then(|()| self.record_exit()),
             Event::StopGuests => {
                 guests::shut_down(&self.file, || false);

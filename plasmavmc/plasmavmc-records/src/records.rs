@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 pub use self::nodes::{
     CordonRecord, DeletionRecord, GuestRecord, GuestState, HostRecord, NodeRecord, OrphansRecord, PoolRecord,
-    ReservedRecord,
+    RehearsalRecord, ReservedRecord,
 };
 pub use self::rebuilds::RebuildRecord;
 pub use self::replicas::{HandoverRecord, RestoreProgress, SnapshotCopy};

@@ -21,8 +21,8 @@ use self::{ports::PortCache, records::RecordCache};
 #[cfg(test)]
 pub(crate) use self::{ports::Ports, records::Records};
 use crate::{
-    Config, editor::EditError, hosts::copy_fault, metadata::ServiceStore, networks::Networks, status::Guests,
-    system_storage,
+    Config, editor::EditError, hosts::copy_fault, metadata::ServiceStore, networks::Networks,
+    reconciler::Reconciler, status::Guests, system_storage,
 };
 
 pub(crate) struct Checks {
@@ -31,6 +31,7 @@ pub(crate) struct Checks {
     guests: Guests,
     backend: Backend,
     has_own_storage: bool,
+    reconciler: Option<Reconciler>,
 }
 
 impl Checks {
@@ -38,6 +39,7 @@ impl Checks {
         store: &ServiceStore,
         guests: Guests,
         networks: Networks,
+        reconciler: Option<Reconciler>,
         config: &Config,
         context: &Context,
     ) -> Self {
@@ -47,6 +49,7 @@ impl Checks {
             guests,
             backend: config.metadata.backend,
             has_own_storage: system_storage::holds_images(config),
+            reconciler,
         }
     }
 }
@@ -88,7 +91,19 @@ impl Checker for Checks {
                 .or_else(|| problems::handover(instance, unix_ms()));
             found.extend(problem);
         }
+        for volume in records.volumes.values() {
+            let instance = volume.record.instance.and_then(|id| records.instances.get(&id));
+            let report = instance.and_then(|instance| observation.report(instance.id, &instance.record));
+            // The failure of its instance names the missing file already.
+            if !problems::has_failed(report.as_ref()) {
+                found.extend(problems::missing_file(volume, instance, &observation.hosts));
+            }
+        }
         Ok(found)
+    }
+
+    fn set_start_failure(&self, is_present: bool) {
+        self.reconciler.iter().for_each(|reconciler| reconciler.set_start_failure(is_present));
     }
 }
 

@@ -72,6 +72,10 @@ impl Grouped for VolumeRecord {
     fn group(&self) -> Option<&String> {
         self.machine.as_ref()
     }
+
+    fn groups(&self) -> impl Iterator<Item = &String> {
+        self.machine.iter().chain(&self.copies)
+    }
 }
 
 impl Grouped for SnapshotRecord {

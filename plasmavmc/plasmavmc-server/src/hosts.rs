@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use self::inventory::Inventory;
 pub(crate) use self::{
-    health::{CopyFault, copy_fault, pool_fault},
+    health::{CopyFault, copy_fault, has_lost_file, pool_fault},
     inventory::{NodeChoice, total_reserved},
     pools::{POOL_FULL, pool_demands, reserved_by_pool},
     standby::{Standby, add_compute, standby_demands},

@@ -23,6 +23,7 @@ mod clone;
 mod commands;
 mod console;
 mod counters;
+mod deleted_disks;
 mod devices;
 mod error;
 #[cfg(test)]
@@ -44,7 +45,6 @@ mod memory;
 mod migration;
 mod mirrors;
 mod monitor;
-mod namespaces;
 mod peripherals;
 #[path = "guard/protocol.rs"]
 mod protocol;
@@ -60,6 +60,7 @@ mod supervise;
 mod template;
 mod throttle;
 mod tpm;
+mod trial;
 mod users;
 #[path = "guard/watchdog.rs"]
 mod watchdog;
@@ -110,6 +111,7 @@ pub(crate) use self::{
     mirrors::{MirrorState, MirrorTarget},
     protocol::GuestExit,
     template::{DISK as TEMPLATE_DISK, Template},
+    trial::Need,
 };
 use crate::{
     config::{Accelerate, NodeConfig},
@@ -169,8 +171,10 @@ impl Hypervisor {
         let guests_dir = data_dir.join("guests");
         fs::create_dir_all(data_dir)?;
         guest_dir::create_private_dir(&guests_dir)?;
+        // Only the confinement is in question here.
+        let emulated = Accelerator::emulated("");
         let (capabilities, confinement) =
-            tokio::join!(capabilities::probe(node, &accelerator), namespaces::probe(&node.qemu));
+            tokio::join!(capabilities::probe(node, &accelerator), trial::run(&node.qemu, &emulated, true));
         let (capabilities, qemu_micro) = capabilities?;
         Ok(Self(Arc::new(HypervisorInner {
             qemu: node.qemu.clone(),

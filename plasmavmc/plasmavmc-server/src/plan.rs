@@ -29,6 +29,8 @@ pub(crate) struct Plan {
     pub(crate) instances: BTreeMap<Uuid, Arc<Instance>>,
     /// The volumes stored on this node, attached or not.
     pub(crate) volumes: BTreeMap<Uuid, Arc<VolumeRecord>>,
+    /// The volumes of other nodes that have a replica in sync on this one.
+    pub(crate) replicas: BTreeMap<Uuid, Arc<VolumeRecord>>,
     /// The templates assigned to this node, and those that its instances use.
     pub(crate) templates: BTreeMap<Uuid, TemplateSource>,
     /// The volumes whose files this node must delete.
@@ -87,7 +89,8 @@ impl Plan {
 impl photon_records::Plan<DesiredState> for Plan {
     fn next(&self, desired: &DesiredState) -> Self {
         let local_instances = desired.instances.in_group(&self.node);
-        let volumes = desired.volumes.in_group(&self.node);
+        let stored = desired.volumes.in_group(&self.node).map(|(id, volume)| (id, Arc::clone(volume)));
+        let (volumes, replicas) = stored.partition(|(_, volume)| volume.machine.as_ref() == Some(&self.node));
         let instances: BTreeMap<Uuid, Arc<Instance>> =
             local_instances.map(|(id, entry)| (id, self.build_instance(id, entry, desired))).collect();
         let local_templates = desired.templates.in_group(&self.node).map(|(id, _)| id);
@@ -104,7 +107,8 @@ impl photon_records::Plan<DesiredState> for Plan {
             deletions: deletions.filter_map(|key| keys::id_of(key)).collect(),
             templates: local_templates.chain(used_templates).filter_map(template_source).collect(),
             instances,
-            volumes: volumes.map(|(id, volume)| (id, Arc::clone(volume))).collect(),
+            volumes,
+            replicas,
             node: self.node.clone(),
         }
     }

@@ -26,6 +26,7 @@ pub(crate) mod metrics;
 mod observed;
 mod power_off;
 mod protection;
+mod rehearsals;
 mod replication;
 mod run;
 mod silence;
@@ -82,6 +83,7 @@ use self::{
 };
 pub(crate) use self::{
     messages::{IO_ERROR, RESTARTED},
+    rehearsals::Findings,
     silence::KILLED as KILLED_AFTER_HANG,
     transfers::TemporarySnapshot,
 };
@@ -197,6 +199,7 @@ impl Reconciler {
             templates,
             lease: Lease::new(fencing_time),
             protection: ProtectionChecks::register(context),
+            findings: Findings::default(),
             backup_views: ViewRequests::default(),
             host_shutdown: HostShutdown::new(data_dir),
             shutdown: CancellationToken::new(),
@@ -247,7 +250,13 @@ fn is_being_restored(data_dir: &Path) -> bool {
 }
 
 async fn publish_host(services: Arc<NodeServices>, host: HostRecord, shutdown: CancellationToken) {
-    let publisher = reports::publish_host(&services.node, &host, services.volumes.pools(), &services.editor);
+    let publisher = reports::publish_host(
+        &services.node,
+        &host,
+        services.volumes.pools(),
+        &services.findings,
+        &services.editor,
+    );
     shutdown.run_until_cancelled(publisher).await;
 }
 
@@ -299,6 +308,11 @@ async fn run_reconciler(
     let mut tasks = spawn_background_tasks(&services, host, (sweeper, template_builder));
     tasks.spawn(record_usage(Arc::clone(&services), context.clone()));
     let reconciler = Reconciler { plans: plans.clone(), services: Arc::clone(&services) };
+    let rehearser = reconciler.clone();
+    let health = context.health.clone();
+    tasks.spawn(async move {
+        rehearser.services.shutdown.run_until_cancelled(Box::pin(rehearser.run_rehearsals(&health))).await;
+    });
     tasks.spawn(async move {
         let work = futures::future::join5(
             reconciler.run_schedules(),

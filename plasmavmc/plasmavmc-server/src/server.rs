@@ -171,7 +171,8 @@ pub(crate) async fn start(
     let location = InstanceLocation::new(config);
     let backups = Targets::new(store.clone(), config, account);
     context.spawn_watcher("backup servers", report_servers(backups.clone(), networks.clone()));
-    let checks = Arc::new(Checks::start(store, guests.clone(), networks.clone(), config, context));
+    let checks =
+        Arc::new(Checks::start(store, guests.clone(), networks.clone(), reconciler.clone(), config, context));
     let api = Api {
         editor,
         guests,

@@ -152,6 +152,13 @@ impl Failover<'_> {
         if let Some(fault) = faults.max_by_key(|fault| fault.is_lasting) {
             return (!fault.is_lasting).then_some(fault.reason);
         }
+        let has_failed_rehearsal = host.record.rehearsal.obstacle.is_some() || is_avoided(host);
+        if has_failed_rehearsal
+            && !host.is_drained
+            && let Err(reason) = check_node(self.record, &host.record)
+        {
+            return Some(format!("{node} cannot run it: {reason}"));
+        }
         let is_waited_for = scheduler_view(host).is_cordoned && !host.is_drained;
         is_waited_for.then(|| format!("its replicas' node {node} is cordoned"))
     }
@@ -184,6 +191,10 @@ pub(crate) fn members_after_failure(
         Some((*member, node.clone()))
     };
     others.filter_map(locate).collect()
+}
+
+fn is_avoided(host: &Host) -> bool {
+    host.record.rehearsal.avoidance.is_some()
 }
 
 /// Returns a node as the scheduler sees it.
@@ -265,6 +276,10 @@ impl<'a> Question<'a> {
         }
         if suitable.is_empty() {
             return Err(summarize(&reasons));
+        }
+        let is_preferred = |node: &String| !self.failover.hosts.get(node).is_some_and(is_avoided);
+        if suitable.iter().any(is_preferred) {
+            suitable.retain(is_preferred);
         }
         let zone_of = |node: &String| self.nodes.get(node).map(|node| &node.zone);
         if suitable.iter().any(|node| zone_of(node) != zone_of(own_node)) {

@@ -18,6 +18,7 @@ mod markers;
 mod nbd;
 mod new_file;
 mod pools;
+mod rescue;
 mod trash;
 
 use std::{

@@ -73,6 +73,9 @@ pub struct NodeConfig {
     pub s3: Option<SocketAddr>,
     /// UDP port of VXLAN, the same on all nodes. Default: 4789.
     pub vxlan_port: Option<u16>,
+    /// Whether to probe the gateway and the resolvers, and the LAN for devices that use this node's addresses.
+    /// Default: true. Without `address`, the node never does.
+    pub probe_outside: Option<bool>,
 }
 
 /// `[neutron]`

@@ -53,6 +53,7 @@ use self::{deletion_queue::DeletionQueue, links::Links, namespace::NamespaceId, 
 pub(crate) use self::{
     error::DeviceError,
     host::inspect_host,
+    json_file::JsonFile,
     lans::{LanLink, LanSpec},
     links::LinkEvents,
     monitor::LinkMonitor,

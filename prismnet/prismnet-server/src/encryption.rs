@@ -20,6 +20,8 @@ mod records;
 mod routing;
 mod tunnel;
 
+use std::net::IpAddr;
+
 use metadata_store::StoreError;
 
 use self::records::{Mode, SETTING, Setting};
@@ -33,6 +35,16 @@ use crate::metadata::{ServiceStore, records::HostRecord};
 /// WireGuard pads packets to a multiple of this.
 const PADDING_BYTES: u32 = 16;
 
+/// Starts the name of the tunnel's interface.
+pub(crate) const INTERFACE_PREFIX: &str = "prismwg";
+
+/// Returns what the tunnel to a node can carry in a packet of `mtu` bytes.
+pub(crate) fn inner_mtu(node: IpAddr, mtu: u32) -> u32 {
+    // The IP, UDP and WireGuard headers, and the authentication tag.
+    let overhead = if node.is_ipv4() { 60 } else { 80 };
+    mtu.saturating_sub(overhead) / PADDING_BYTES * PADDING_BYTES
+}
+
 /// Lowers the hosts' MTUs while encryption is on, so that new networks need no fragmentation.
 pub(crate) async fn subtract_overhead(
     store: &ServiceStore,
@@ -43,10 +55,8 @@ pub(crate) async fn subtract_overhead(
         return Ok(());
     }
     for host in hosts {
-        // The IP, UDP and WireGuard headers, and the authentication tag.
-        let overhead = if host.address.is_ipv4() { 60 } else { 80 };
         if let Some(mtu) = host.links.as_mut().and_then(|links| links.mtu.as_mut()) {
-            *mtu = mtu.saturating_sub(overhead) / PADDING_BYTES * PADDING_BYTES;
+            *mtu = inner_mtu(host.address, *mtu);
         }
     }
     Ok(())

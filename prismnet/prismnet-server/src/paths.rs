@@ -1,27 +1,29 @@
 //! Keeps the paths through the host's IP stack open, and tests them with real packets.
 //!
 //! The host's firewall, routes and sysctls can stop traffic although all of PrismNET's own state is right.
-//! Only paths that this node uses are tested, and no probe goes to a guest or to a host outside the cloud.
+//! `peers` tests the paths to the other nodes, and `outside` the LAN, the gateway and the resolver. No probe goes
+//! to a guest.
 
 mod firewall;
+mod neighbors;
 mod nftables;
+mod outside;
+mod peers;
 mod probes;
+mod verdicts;
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, path::Path, sync::Arc, time::Duration};
 
 use metadata_store::Version;
 use photon_records::Machines;
-use photon_runtime::{
-    Condition, Context,
-    feature_level::{DISASTER_RECOVERY, FeatureGate},
-    next_tick,
-};
+use photon_runtime::{Condition, Context, next_tick};
 use prismnet_fabric::reserved::NAT_NETWORK;
 use prismnet_proto::hosts::alias_interface;
-use tokio::{task::spawn_blocking, time::timeout};
+use tokio::task::spawn_blocking;
 
-use self::firewall::Firewall;
+use self::{firewall::Firewall, outside::OutsideMonitor, peers::PeerMonitor};
 use crate::{
+    config::NodeConfig,
     metadata::records::{NodeStatusRecord, PlugRecord},
     plan::{LocalPort, Plan},
     reconciler::NodeDiagnostics,
@@ -40,29 +42,26 @@ const HOST_FIX: &str = "in the host's firewall, accept input on pnh21*, output a
     forwarding from and to 198.19.255.252/30; with firewalld, restart PrismNET";
 
 /// Starts the firewall's reconciler and the probes.
-pub(crate) fn start(node: &NodeDiagnostics, nodes: Machines<NodeStatusRecord>, context: &Context) {
-    let mut monitor = Monitor {
+pub(crate) fn start(
+    node: &NodeDiagnostics,
+    config: &NodeConfig,
+    data_dir: &Path,
+    nodes: Machines<NodeStatusRecord>,
+    context: &Context,
+) {
+    let host = HostMonitor {
         node: node.clone(),
-        nodes,
-        gate: context.feature_gate(DISASTER_RECOVERY),
-        overlay: context.health.notice("overlay"),
         host_access: context.health.notice("host-access"),
-        silent_peers: Streaks::default(),
         closed_paths: Streaks::default(),
         cursors: Cursors::default(),
     };
+    let peers = PeerMonitor::new(node.clone(), config, nodes.clone(), context);
+    let outside = OutsideMonitor::new(node.clone(), config, data_dir, nodes, context);
+    let mut reports = node.reports.clone();
     let probes = async move {
-        drop(monitor.node.reports.wait_for(has_started).await);
-        loop {
-            next_tick(INTERVAL).await;
-            let plan = Arc::clone(&monitor.node.plans.borrow());
-            monitor.check_overlay(&plan).await;
-            monitor.check_host(Arc::clone(&plan)).await;
-            if !has_paths(&plan) {
-                // That round has cleared the warnings. An error means that the process is shutting down.
-                drop(monitor.node.plans.wait_for(|plan| has_paths(plan)).await);
-            }
-        }
+        drop(reports.wait_for(has_started).await);
+        let outside = futures::future::OptionFuture::from(outside.map(OutsideMonitor::run));
+        tokio::join!(host.run(), peers.run(), outside);
     };
     let firewall = Firewall::default().run(node.plans.clone());
     let takeover = context.takeover.clone();
@@ -76,47 +75,25 @@ pub(crate) fn start(node: &NodeDiagnostics, nodes: Machines<NodeStatusRecord>, c
     });
 }
 
-struct Monitor {
+/// Tests the paths between guests and this node.
+struct HostMonitor {
     node: NodeDiagnostics,
-    nodes: Machines<NodeStatusRecord>,
-    /// Older nodes do not echo probes.
-    gate: FeatureGate,
-    overlay: Condition,
     host_access: Condition,
-    silent_peers: Streaks,
     closed_paths: Streaks,
     cursors: Cursors,
 }
 
-impl Monitor {
-    async fn check_overlay(&mut self, plan: &Plan) {
-        let mut silent = Vec::new();
-        if !plan.peers.is_empty() && plan.plugs().next().is_some() && self.gate.is_open() {
-            let Some(peers) = self.find_silent_peers(plan).await else { return };
-            silent = peers;
+impl HostMonitor {
+    async fn run(mut self) {
+        loop {
+            next_tick(INTERVAL).await;
+            let plan = Arc::clone(&self.node.plans.borrow());
+            self.check_host(Arc::clone(&plan)).await;
+            if !has_paths(&plan) {
+                // That round has cleared the warning. An error means that the process is shutting down.
+                drop(self.node.plans.wait_for(|plan| has_paths(plan)).await);
+            }
         }
-        let silent = self.silent_peers.record(silent);
-        if silent.is_empty() {
-            return self.overlay.ok();
-        }
-        self.overlay.warn(
-            format!("guests' packets do not pass between this node and {}", silent.join(", ")),
-            format!(
-                "open UDP port {} between the nodes in every firewall, and see: photon net encryption show",
-                self.node.vxlan_port
-            ),
-        );
-    }
-
-    /// Returns the live nodes that echo no probe, or `None` if that cannot be tested now.
-    async fn find_silent_peers(&self, plan: &Plan) -> Option<Vec<String>> {
-        let namespace = self.node.service_namespace.clone()?;
-        let living = timeout(INTERVAL, self.nodes.living()).await.ok()?.ok()?;
-        let started = living.into_iter().filter(|(_, status)| has_started(status));
-        let peers = started.filter_map(|(name, _)| Some((plan.peer_address(&name)?, name)));
-        let peers = peers.collect();
-        let result = spawn_blocking(move || probes::overlay(&namespace, peers)).await.ok()?;
-        result.inspect_err(|error| tracing::debug!(%error, "could not probe the overlay")).ok()
     }
 
     async fn check_host(&mut self, plan: Arc<Plan>) {

@@ -23,7 +23,9 @@ mod tables;
 mod tracer;
 mod worker;
 
-use std::{future::pending, io, mem, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet, future::pending, io, mem, net::IpAddr, path::Path, sync::Arc, time::Duration,
+};
 
 use metadata_store::Version;
 use photon_records::Informer;
@@ -79,6 +81,9 @@ pub(crate) struct NodeDiagnostics {
     pub(crate) progress: watch::Receiver<Version>,
     /// The node's current status.
     pub(crate) reports: watch::Receiver<NodeStatusRecord>,
+    pub(crate) reporter: StatusReporter,
+    /// The addresses in physical networks that this node answers for, each with its uplink.
+    pub(crate) announced: watch::Receiver<BTreeSet<(u32, IpAddr)>>,
 }
 
 /// Starts the node's tasks: the informer that watches the records, the reconciler and the status reporters.
@@ -154,7 +159,7 @@ pub(crate) fn start(
         DeviceConfig { node: name, data_dir: config.data_dir.clone(), pin_dir },
         (node.clone(), verdicts, uplinks),
         (service_namespace.clone(), guests),
-        (reports, recorder),
+        (reports.clone(), recorder),
         drops,
         Isolator::new(
             address,
@@ -164,6 +169,7 @@ pub(crate) fn start(
             context.health.notice("budgets"),
         ),
     );
+    let announced = worker.announcer.addresses.subscribe();
     let lease_task = leases::publish(worker.leases.subscribe(), editor.clone());
     spawn_until_draining(context, "LAN addresses", lease_task);
     let (tracer, trace_requests) = Tracer::new();
@@ -176,6 +182,8 @@ pub(crate) fn start(
         vxlan_port: node.vxlan_port.unwrap_or(crate::devices::VXLAN_PORT),
         service_namespace,
         reports: status_updates,
+        reporter: reports,
+        announced,
         plans,
         progress,
     })

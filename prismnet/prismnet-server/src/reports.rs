@@ -20,7 +20,7 @@ const REFUSALS_MAX: usize = 1_000;
 const OVERFLOW_MESSAGE: &str = "the port failed, like many others on its node; see the node's log";
 
 /// Publishes the node's status.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct StatusReporter(watch::Sender<NodeStatusRecord>);
 
 impl Machine for NodeStatusRecord {
@@ -83,6 +83,16 @@ impl StatusReporter {
         let refusals = refusals.into_iter().take(REFUSALS_MAX).collect();
         self.0
             .send_if_modified(|record| std::mem::replace(&mut record.refusals, refusals) != record.refusals);
+    }
+
+    pub(crate) fn set_probe_port(&self, port: Option<u16>) {
+        self.0.send_if_modified(|record| std::mem::replace(&mut record.probe_port, port) != port);
+    }
+
+    pub(crate) fn set_uplink_macs(&self, macs: BTreeSet<[u8; 6]>) {
+        self.0.send_if_modified(|record| {
+            std::mem::replace(&mut record.uplink_macs, macs) != record.uplink_macs
+        });
     }
 
     /// Subscribes to the current status and its changes.

@@ -49,9 +49,15 @@ impl Service for PrismNet {
         config.metadata.validate().map_err(metadata_config_error)
     }
 
-    fn examine(config: &Config, _tls: Option<&Tls>) -> Result<Vec<String>, StartError> {
+    fn examine(config: &Config, tls: Option<&Tls>) -> Result<Vec<String>, StartError> {
+        config.node.as_ref().map_or(Ok(()), NodeConfig::check_host)?;
+        Self::rehearse(config, tls).map(|()| Vec::new())
+    }
+
+    /// Omits the interfaces, because the service starts without one that is missing.
+    fn rehearse(config: &Config, _tls: Option<&Tls>) -> Result<(), StartError> {
         if let Some(node) = &config.node {
-            node.check_host()?;
+            node.node_name()?;
             check_writable_dir("data_dir", &config.data_dir)?;
         }
         if let Some(neutron) = &config.neutron {
@@ -61,7 +67,7 @@ impl Service for PrismNet {
             check_writable_dir("metadata.data_dir", dir)?;
         }
         config.metadata.examine().map_err(metadata_config_error)?;
-        Ok(Vec::new())
+        Ok(())
     }
 
     fn takeover_folder(config: &Config) -> Option<&Path> {
@@ -100,8 +106,8 @@ impl Service for PrismNet {
         )?;
         let is_dead = Arc::new(move |node: &str| verdicts.has(node));
         let nodes = Machines::follow(&store, keys::NODES, is_dead);
-        if let Some(diagnostics) = &diagnostics {
-            paths::start(diagnostics, nodes.clone(), &context);
+        if let Some((diagnostics, node)) = diagnostics.as_ref().zip(node) {
+            paths::start(diagnostics, node, &config.data_dir, nodes.clone(), &context);
         }
         let peers = Peers::new(&context);
         let api = Api {

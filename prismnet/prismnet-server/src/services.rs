@@ -23,7 +23,7 @@ mod identity;
 mod instances;
 mod metadata;
 mod port_dns;
-mod resolvers;
+pub(crate) mod resolvers;
 mod s3;
 mod slow_path;
 mod sockets;

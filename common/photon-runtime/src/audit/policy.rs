@@ -31,11 +31,12 @@ const DATA_SERVICES: [&str; 14] = [
 ];
 
 /// Other methods that change nothing, or that nodes call periodically, by service.
-const READS: [(&str, &[&str]); 15] = [
+const READS: [(&str, &[&str]); 16] = [
     ("chainfire.v1.Gossip", &["Identify", "Members"]),
     ("etcdserverpb.Auth", &["AuthStatus", "Authenticate", "RoleGet", "RoleList", "UserGet", "UserList"]),
     ("etcdserverpb.Cluster", &["MemberList"]),
     ("etcdserverpb.Maintenance", &["Hash", "HashKV", "Snapshot", "Status"]),
+    ("photon.checks.v1.Checks", &["ReportStartFailure"]),
     ("photon.cloud.v1.Nodes", &["Diagnose", "InspectNode"]),
     ("photon.fiberlb.v1.Machines", &["AwaitVersion"]),
     ("photon.flaredb.v1.Cluster", &["Status"]),

@@ -6,7 +6,10 @@ use std::{
     path::Path,
 };
 
-use nix::unistd::{AccessFlags, access};
+use nix::{
+    sys::statvfs::statvfs,
+    unistd::{AccessFlags, access},
+};
 
 use crate::{errors::BindError, start_error::StartError};
 
@@ -39,6 +42,14 @@ pub fn check_writable_dir(key: &str, dir: &Path) -> Result<(), StartError> {
         return Err(to_error(io::ErrorKind::NotADirectory.into()));
     }
     access(existing_ancestor, AccessFlags::W_OK | AccessFlags::X_OK).map_err(|error| to_error(error.into()))
+}
+
+/// Whether the file system of `dir` has almost no inodes left. It then refuses new files, however much space is
+/// free. Blocks.
+pub fn lacks_inodes(dir: &Path) -> bool {
+    const FREE_INODES_MIN: u64 = 1_000;
+    // A file system without a limit reports no inodes at all.
+    statvfs(dir).is_ok_and(|stats| stats.files_available() < FREE_INODES_MIN.min(stats.files() / 20))
 }
 
 #[cfg(test)]

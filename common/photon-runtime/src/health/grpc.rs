@@ -12,7 +12,7 @@ use tonic_health::pb::{
     HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus, health_server,
 };
 
-use super::{Health, ProcessInfo, Readiness};
+use super::{Health, ProcessInfo, REHEARSE_METADATA, Readiness};
 use crate::principal;
 
 /// Reports health for the whole process (the empty service name) and for each registered gRPC service.
@@ -77,6 +77,10 @@ impl health_server::Health for Server {
             Ok(caller) => caller.project().is_none(),
             Err(_open_port) => !self.serves_projects,
         };
+        let is_operator = principal(&request).is_ok() && is_trusted;
+        if is_operator && request.metadata().contains_key(REHEARSE_METADATA) {
+            self.health.rehearse().await;
+        }
         let service = request.into_inner().service;
         match self.has_service(&service) {
             true if service.is_empty() => Ok(self.check_process(is_trusted)),

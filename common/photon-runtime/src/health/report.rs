@@ -43,6 +43,7 @@ impl ProcessInfo {
     /// Adds the report and the fixes of its warnings to a response's metadata, as far as they fit.
     pub(super) fn attach_report(&self, health: &Health, readiness: &Readiness, metadata: &mut MetadataMap) {
         let mut report = self.report(readiness);
+        report["peers"] = json!(health.peers(readiness));
         let without_fixes = report.to_string();
         report["fixes"] = json!(health.fixes(readiness));
         let text = Some(report.to_string()).filter(|text| text.len() <= METADATA_BYTES_MAX);

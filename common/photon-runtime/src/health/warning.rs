@@ -1,7 +1,7 @@
 //! Warnings: problems that need the operator, but leave the process ready.
 //!
 //! A warning is sent as the reason of a satisfied readiness condition, so older clients still show it. Its
-//! [`Fix`] is sent beside the conditions.
+//! [`Fix`], or the nodes that it is about, are sent beside the conditions.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,8 +10,16 @@ use photon_advice::Fix;
 
 use super::{Condition, Health, Readiness};
 
-/// Each condition's latest fix, with the reason that it belongs to.
-pub(super) type Fixes = Arc<Mutex<BTreeMap<&'static str, (String, Fix)>>>;
+/// The details of each condition's latest warning.
+pub(super) type Details = Arc<Mutex<BTreeMap<&'static str, Detail>>>;
+
+#[derive(Debug)]
+pub(super) struct Detail {
+    /// The reason that the other fields belong to.
+    reason: String,
+    fix: Option<Fix>,
+    peers: Option<Vec<String>>,
+}
 
 const PREFIX: &str = "warning: ";
 const SEPARATOR: &str = "; fix: ";
@@ -47,10 +55,23 @@ impl Health {
 
     /// Returns the fixes of the warnings that `readiness` shows, by condition.
     pub(super) fn fixes(&self, readiness: &Readiness) -> BTreeMap<&'static str, Fix> {
-        let fixes = self.fixes.lock();
+        self.details(readiness, |detail| detail.fix.clone())
+    }
+
+    /// Returns the nodes that the warnings in `readiness` are about, by condition.
+    pub(super) fn peers(&self, readiness: &Readiness) -> BTreeMap<&'static str, Vec<String>> {
+        self.details(readiness, |detail| detail.peers.clone())
+    }
+
+    fn details<T>(
+        &self,
+        readiness: &Readiness,
+        select: fn(&Detail) -> Option<T>,
+    ) -> BTreeMap<&'static str, T> {
+        let details = self.details.lock();
         let current = readiness.conditions.iter().filter_map(|(name, state)| {
-            let (reason, fix) = fixes.get(name)?;
-            (state.reason.as_ref() == Some(reason)).then(|| (*name, fix.clone()))
+            let detail = details.get(name).filter(|detail| state.reason.as_ref() == Some(&detail.reason))?;
+            Some((*name, select(detail)?))
         });
         current.collect()
     }
@@ -65,7 +86,18 @@ impl Condition {
     /// Like [`Self::warn`], with the fix that the text of `advice` suggests.
     pub fn warn_with_fix(&self, problem: impl AsRef<str>, advice: impl AsRef<str>, fix: Fix) {
         let reason = format_reason(problem.as_ref(), advice.as_ref());
-        self.health.fixes.lock().insert(self.name, (reason.clone(), fix));
+        self.set_detail(Detail { reason, fix: Some(fix), peers: None });
+    }
+
+    /// Like [`Self::warn`], for a fault on the paths to the nodes named `peers`.
+    pub fn warn_about_peers(&self, problem: impl AsRef<str>, fix: impl AsRef<str>, peers: Vec<String>) {
+        let reason = format_reason(problem.as_ref(), fix.as_ref());
+        self.set_detail(Detail { reason, fix: None, peers: Some(peers) });
+    }
+
+    fn set_detail(&self, detail: Detail) {
+        let reason = detail.reason.clone();
+        self.health.details.lock().insert(self.name, detail);
         self.ok_with(reason);
     }
 }

@@ -25,16 +25,17 @@ struct Effect {
     outcome: Outcome,
     reason: String,
     is_expected: bool,
+    is_inherited: bool,
 }
 
 impl Effect {
     fn new(outcome: Outcome, reason: impl Into<String>) -> Self {
-        Self { outcome, reason: reason.into(), is_expected: false }
+        Self { outcome, reason: reason.into(), is_expected: false, is_inherited: false }
     }
 
     /// A failure of a part for which the owner has not arranged failover.
     fn expected(reason: String) -> Self {
-        Self { outcome: Outcome::Unavailable, reason, is_expected: true }
+        Self { is_expected: true, ..Self::new(Outcome::Unavailable, reason) }
     }
 
     /// The effect of another service's resource on a site, which has no data of its own to lose.
@@ -45,12 +46,14 @@ impl Effect {
             Outcome::Unknown => "may stop",
             _ => "fails over",
         };
-        Self { outcome, reason: format!("{} {state}", impact.name), is_expected: impact.is_expected }
+        let reason = format!("{} {state}", impact.name);
+        Self { outcome, reason, is_expected: impact.is_expected, is_inherited: true }
     }
 
     fn into_impact(self, kind: Kind, name: String) -> Impact {
         let mut impact = Impact::new(kind, self.outcome, name, self.reason);
         impact.is_expected = self.is_expected;
+        impact.is_inherited = self.is_inherited;
         impact
     }
 }
@@ -109,6 +112,8 @@ impl<'a> Predictor<'a> {
             if let Some((address, effect)) = site.address().zip(entry.clone()) {
                 let mut impact = effect.into_impact(Kind::Addresses, address.to_string());
                 impact.references.push(address.to_string());
+                // The impact of the site names the address too.
+                impact.is_inherited = true;
                 addresses
                     .entry(address)
                     .or_insert_with(|| impact.with_ids(site.project(), address.to_string()));
@@ -232,9 +237,12 @@ impl<'a> Predictor<'a> {
                     continue;
                 }
                 Some(effect) if is_up_at(after) => effect,
-                _ if is_up_at(before) => {
-                    Effect::expected(format!("the remaining nodes do not reach {address}"))
-                }
+                effect if is_up_at(before) => Effect {
+                    // A member on the lost node goes down with it.
+                    is_expected: address.ip().is_loopback()
+                        || effect.is_some_and(|effect| effect.is_expected),
+                    ..Effect::new(Outcome::Unavailable, format!("the remaining nodes do not reach {address}"))
+                },
                 // The member may be down because of a node that is already off.
                 Some(effect) if self.has_absent_nodes => effect,
                 _ => continue,
@@ -256,7 +264,7 @@ impl<'a> Predictor<'a> {
         }
         let best = effects.into_iter().min_by_key(|effect| effect.outcome)?;
         let reason = format!("all members of pool {name} are affected: {}", best.reason);
-        Some(Effect { outcome: best.outcome, reason, is_expected })
+        Some(Effect { reason, is_expected, ..best })
     }
 
     fn member_effect(&self, address: IpAddr, member: &MemberRecord) -> Option<Effect> {

@@ -1,5 +1,5 @@
-//! The problems `site-down`, `site-port` and `address-pool`: a listener that no node serves, a pool without a healthy
-//! member, a port that only some nodes can bind, and addresses that cannot fail over. Pure.
+//! The problems `site-down`, `site-port`, `site-node` and `address-pool`: a listener that no node serves, a pool without
+//! a healthy member, a port or a pool that only some nodes can use, and addresses that cannot fail over. Pure.
 
 use std::collections::BTreeSet;
 
@@ -64,19 +64,43 @@ pub(super) fn port_problem(site: &Site<'_>, nodes: &NodeRecords) -> Option<Resou
     is_affected.then(|| site.problem("site-port", messages.join("; "), "free the port on that node"))
 }
 
+/// Names the nodes that get a site's traffic and reach no member of one of its pools, while others do.
+pub(super) fn node_problem(site: &Site<'_>, nodes: &NodeRecords) -> Option<ResourceProblem> {
+    let hosts: Vec<_> = nodes.iter().filter(|(_, node)| site.is_hosted_by(node)).collect();
+    let mut messages = BTreeSet::new();
+    let pools = site.listeners.iter().flat_map(|(_, listener)| site.pools_of(listener));
+    for pool in pools.filter(|pool| pool.record.bucket.is_none()) {
+        let failure = |(name, node): &(&String, &NodeRecord)| {
+            Some(format!("on node {name}, {}", unhealthy_pool(&pool, &[node])?.message))
+        };
+        let failures: Vec<String> = hosts.iter().filter_map(failure).collect();
+        if failures.len() < hosts.len() {
+            messages.extend(failures);
+        }
+    }
+    // An address on loopback or in a subnet is not expected to work everywhere.
+    let is_affected = !messages.is_empty() && (site.record.address.is_none() || site.address().is_some());
+    let advice = "let that node reach the members, or give them addresses that all nodes reach";
+    is_affected.then(|| site.problem("site-node", Vec::from_iter(messages).join("; "), advice))
+}
+
 /// Lists the address pools in use that at most one node can hold. Only an operator can fix them.
 pub(super) fn address_pool_problems(plan: &Plan, nodes: &NodeRecords) -> Vec<ResourceProblem> {
     let mut problems = Vec::new();
     for (name, pool) in &plan.source.address_pools.pools {
         let placement = Placement::of_pool(name, pool, nodes);
         if placement.lacks_failover(pool) && plan.addresses.keys().any(|address| pool.contains(*address)) {
-            problems.push(ResourceProblem::new(
+            let mut problem = ResourceProblem::new(
                 "address-pool",
                 DEFAULT_PROJECT,
                 name,
                 placement.shortage(),
                 placement.fix(),
-            ));
+            );
+            let sites =
+                Site::all(plan).filter(|site| site.address().is_some_and(|address| pool.contains(address)));
+            problem.references.extend(sites.map(|site| site.id.to_string()));
+            problems.push(problem);
         }
     }
     problems

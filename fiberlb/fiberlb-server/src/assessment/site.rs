@@ -109,7 +109,9 @@ impl<'a> Site<'a> {
 
     pub(super) fn problem(&self, kind: &str, message: String, advice: &str) -> ResourceProblem {
         let fix = format!("{advice}; see photon lb show {}", argument(&self.record.name, self.id));
-        ResourceProblem::new(kind, self.project(), &self.name(), message, fix)
+        let mut problem = ResourceProblem::new(kind, self.project(), &self.name(), message, fix);
+        problem.references.push(self.id.to_string());
+        problem
     }
 }
 

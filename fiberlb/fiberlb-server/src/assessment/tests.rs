@@ -223,6 +223,16 @@ fn pool_has_its_best_members_outcome() {
 }
 
 #[test]
+fn successor_that_reaches_no_member_is_unexpected() {
+    let mut cloud = Fixture::new();
+    cloud.add_vip(Announcement::Arp, &["a"]);
+    let member = cloud.add_member("192.0.2.1:80").id;
+    cloud.mark_down(member, &["b"]);
+
+    assert_eq!(cloud.without(&["a"]), Some((Unavailable, false)));
+}
+
+#[test]
 fn unhealthy_member_is_no_substitute() {
     let mut cloud = Fixture::new();
     let first = cloud.add_member("10.0.0.1:80").id;
@@ -250,8 +260,9 @@ fn site_is_down_when_no_node_has_a_healthy_member() {
     let mut cloud = Fixture::new();
     let member = cloud.add_member("10.0.0.1:80").id;
     cloud.add_member("10.0.0.2:80").weight = 0;
-    cloud.mark_down(member, &["a", "b"]);
     assert_eq!(cloud.problems(NOW_UNIX_MS), []);
+    cloud.mark_down(member, &["a", "b"]);
+    assert_eq!(cloud.kinds(NOW_UNIX_MS), ["site-node"]);
     cloud.mark_down(member, &["c"]);
     assert_eq!(cloud.kinds(NOW_UNIX_MS), ["site-down"]);
     assert_eq!(cloud.problems(NOW_UNIX_MS)[0].causes, ["node/10.0.0.1"]);

@@ -32,6 +32,7 @@ use super::{
 
 pub(super) const EXTENSION: &str = ".tar.age";
 pub(super) const MANUAL: &str = "manual";
+pub(crate) const BEFORE_RESTORE: &str = "before-restore";
 pub(super) const SCHEDULED: &str = "scheduled";
 /// The directory of the members in a repository's backup.
 const TREE_DIR: &str = "cloud";

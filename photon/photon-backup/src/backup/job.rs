@@ -10,6 +10,7 @@ use super::{
     archive::{self, Archive, Manifest},
     checks::Findings,
     cloud::{Cloud, Run},
+    hazards,
     holds::{BackupRow, Holds},
     instances, objects,
     ownership::{self, Ownership},
@@ -38,6 +39,8 @@ pub(super) struct Job<'a> {
 pub(super) struct Outcome {
     pub(super) backup: BackupRow,
     gaps: Vec<Gap>,
+    /// Why it would not outlive the cloud, if so.
+    hazard: String,
     pruning: Result<()>,
 }
 
@@ -81,6 +84,7 @@ impl Job<'_> {
         let mut result = BackupResult {
             duration_ms: started.elapsed().as_millis().try_into()?,
             gaps: shorten(&gaps.join("; ")),
+            hazard: outcome.hazard.clone(),
             ..BackupResult::default()
         };
         run.record(result.clone()).await?;
@@ -101,8 +105,8 @@ impl Job<'_> {
 
     async fn write(&self) -> Result<(Outcome, Option<Repository>)> {
         if self.schedule.is_some() && !target::has_repository(self.target) {
-            let backup = Rotation::new(self.cloud, self.target)?.back_up().await?;
-            return Ok((Outcome { backup, gaps: Vec::new(), pruning: Ok(()) }, None));
+            let (backup, hazard) = Rotation::new(self.cloud, self.target)?.back_up().await?;
+            return Ok((Outcome { backup, gaps: Vec::new(), hazard, pruning: Ok(()) }, None));
         }
         let context = || format!("no backup was written to {}", self.target.name);
         let repository = watchdog::opening(target::open(self.target)).await.with_context(context)?;
@@ -129,9 +133,11 @@ impl Job<'_> {
             remark(&format!("warning: deleted data is still retained for {name}: {error:#}"));
         }
         let (snapshot, gaps) = result?;
-        super::note_backup(workspace, snapshot.label.created_unix_ms);
+        let hazard =
+            hazards::check(admin, &target::locate(self.target)?.join(hazards::REPOSITORY_FILE)).await;
+        super::note_backup(workspace, snapshot.label.created_unix_ms, &hazard);
         let backup = BackupRow::from_snapshot(&snapshot, &self.target.location);
-        Ok(Outcome { backup, gaps, pruning: Ok(()) })
+        Ok(Outcome { backup, gaps, hazard, pruning: Ok(()) })
     }
 
     async fn write_tree(

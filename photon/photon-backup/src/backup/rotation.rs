@@ -80,7 +80,7 @@ impl<'a> Rotation<'a> {
         }
     }
 
-    pub(super) async fn back_up(&self) -> Result<BackupRow> {
+    pub(super) async fn back_up(&self) -> Result<(BackupRow, String)> {
         // Earlier releases wrote no index.
         let is_mounted = matches!(self.dir, Location::Remote { .. })
             || self.has_index().await

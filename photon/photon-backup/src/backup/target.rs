@@ -15,7 +15,8 @@ use serde::Serialize;
 use tonic::{Code, Status};
 
 use super::{
-    AccessOptions, cloud::Cloud, holds::Holds, location::Location, mounts::Mounts, repository::Repository,
+    AccessOptions, cloud::Cloud, hazards, holds::Holds, location::Location, mounts::Mounts,
+    repository::Repository,
 };
 use crate::{connect::PlasmaVmc, failure::Misuse, outcome::report};
 
@@ -166,6 +167,7 @@ async fn add(cloud: &Cloud<'_>, mut target: BackupTarget) -> Result<()> {
         return Err(Status::already_exists(format!("target {} has this repository", other.name)).into());
     }
     cloud.control.call(async |mut client| client.put_backup_target(target.clone()).await).await?;
+    hazards::check(&cloud.admin, &location.join(hazards::REPOSITORY_FILE)).await;
     Ok(())
 }
 

@@ -181,9 +181,15 @@ async fn preview(source: &Source<'_>, cloud: &Cloud<'_>, restore: &Restore) -> R
 async fn save_current(source: &Source<'_>, cloud: &Cloud<'_>, passphrase: &str) -> Result<()> {
     stop_displaced(cloud.stores, source.records).await?;
     let backup_dir = Location::Local(source.workspace.data().join("backups"));
-    let undo =
-        backup::create(source.workspace, cloud.stores.admin, &backup_dir, "before-restore", passphrase);
-    remark(&format!("to undo this restore, restore {}", Box::pin(undo).await?.location));
+    let undo = backup::create(
+        source.workspace,
+        cloud.stores.admin,
+        &backup_dir,
+        backup::archive::BEFORE_RESTORE,
+        passphrase,
+    );
+    let (undo, _hazard) = Box::pin(undo).await?;
+    remark(&format!("to undo this restore, restore {}", undo.location));
     objects::preserve_newer(source, cloud).await
 }
 

@@ -124,9 +124,14 @@ pub fn check(check: &BackupCheck) -> Result<(), Status> {
 
 /// Cuts the texts of a result to their limit.
 pub(super) fn truncate(mut result: BackupResult) -> BackupResult {
-    for text in
-        [&mut result.run_id, &mut result.node, &mut result.error, &mut result.gaps, &mut result.prune_error]
-    {
+    for text in [
+        &mut result.run_id,
+        &mut result.node,
+        &mut result.error,
+        &mut result.gaps,
+        &mut result.prune_error,
+        &mut result.hazard,
+    ] {
         text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
     }
     result

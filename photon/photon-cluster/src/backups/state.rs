@@ -58,6 +58,16 @@ impl State {
         self.targets.get(name).ok_or_else(missing)
     }
 
+    /// Returns why no schedule's backups would outlive the cloud, unless there is none or one's would.
+    pub fn hazard(&self) -> Option<String> {
+        let describe = |schedule: &BackupSchedule| {
+            let hazard = schedule.last_result.as_ref().map(|result| &result.hazard);
+            let hazard = hazard.filter(|hazard| !hazard.is_empty())?;
+            Some(format!("the backups in {} would not outlive the cloud: {hazard}", schedule.target))
+        };
+        self.schedules.values().map(describe).collect::<Option<Vec<_>>>()?.into_iter().next()
+    }
+
     /// Adds or replaces a target. Its format cannot change.
     pub fn put_target(&mut self, target: &BackupTarget) -> Result<(), Status> {
         let name = &target.name;
@@ -198,7 +208,7 @@ impl State {
             finished_unix_ms: now_ms,
             ..result
         });
-        if result.error.is_empty() {
+        if result.error.is_empty() && result.hazard.is_empty() {
             self.last_success_unix_ms = now_ms;
         }
         // A failed trial of new settings does not count against the schedule that they would replace.
@@ -206,7 +216,10 @@ impl State {
             && let Some(schedule) = self.schedules.get_mut(&run.request.schedule)
         {
             schedule.failures = if result.error.is_empty() { 0 } else { schedule.failures.saturating_add(1) };
-            schedule.last_result = Some(result.clone());
+            // A failure has not examined the target.
+            let previous = schedule.last_result.take().filter(|_| !result.error.is_empty());
+            let hazard = previous.map_or_else(|| result.hazard.clone(), |previous| previous.hazard);
+            schedule.last_result = Some(BackupResult { hazard, ..result.clone() });
         }
         run.result = Some(result);
     }

@@ -7,7 +7,7 @@ use photon_join_proto::cloud::{Impact, KindImpact, NodeCheck};
 
 const IMPACTS_MAX: usize = 10_000;
 /// Each kind with its name, and the noun for one of its entries.
-const KINDS: [(Kind, &str, &str); 8] = [
+const KINDS: [(Kind, &str, &str); 9] = [
     (Kind::Quorum, "quorum", "store"),
     (Kind::Objects, "objects", "objects of"),
     (Kind::Images, "images", "image"),
@@ -16,7 +16,13 @@ const KINDS: [(Kind, &str, &str); 8] = [
     (Kind::Addresses, "addresses", "address"),
     (Kind::Sites, "sites", "site"),
     (Kind::Zones, "zones", "zone"),
+    (Kind::Nodes, "nodes", "node"),
 ];
+
+/// The noun for one resource of a kind.
+pub(crate) fn noun(kind: Kind) -> &'static str {
+    KINDS.iter().find(|(other, ..)| *other == kind).map_or("resource", |(_, _, noun)| noun)
+}
 
 fn label(outcome: Outcome) -> &'static str {
     match outcome {
@@ -86,7 +92,8 @@ pub(super) fn summarize(loss: NodeLoss) -> NodeCheck {
         nodes: names(|node| node.is_lost),
         absent_nodes: names(|node| node.is_absent && !node.is_lost),
         is_safe: impacts.iter().all(|impact| impact.outcome().works()),
-        kinds: kinds.into(),
+        // The lost nodes are listed only if they would not return.
+        kinds: kinds.into_iter().filter(|kind| kind.kind != "nodes" || kind.count > 0).collect(),
         impacts: impacts.into_iter().take(IMPACTS_MAX).map(to_api).collect(),
     }
 }

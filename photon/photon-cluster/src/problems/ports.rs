@@ -114,6 +114,11 @@ pub async fn probe(targets: &[PortTarget]) -> Vec<BlockedPort> {
     join_all(probes).await.into_iter().flatten().collect()
 }
 
+/// Whether this node can connect to a target. Unlike [`probe`], it counts a missing route as a failure.
+pub(super) async fn is_reachable(target: &PortTarget) -> bool {
+    matches!(timeout(PROBE_TIMEOUT, TcpStream::connect(&target.address)).await, Ok(Ok(_)))
+}
+
 async fn probe_target(target: &PortTarget) -> Option<BlockedPort> {
     let address: SocketAddr = target.address.parse().ok()?;
     let (tcp, udp) = tokio::join!(

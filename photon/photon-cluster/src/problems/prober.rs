@@ -22,10 +22,11 @@ use photon_runtime::{
     roster::{Roster, RosterNode},
 };
 use tokio::time::timeout;
-use tonic::{Code, Response, Status, service::interceptor::InterceptedService, transport::Channel};
+use tonic::{Code, Request, Response, Status, service::interceptor::InterceptedService, transport::Channel};
 
 use super::{
     processes::{self, ProcessRow},
+    rehearsals,
     resources::{self, Resources},
     rules::{self, Evidence},
 };
@@ -43,6 +44,8 @@ pub struct Prober {
     gateway: Option<String>,
     tls: ClientTls,
     timeout: Duration,
+    /// Whether a refresh of the problems includes the nodes' rehearsals.
+    rehearses: bool,
     /// The connections on which a call has succeeded.
     channels: Mutex<BTreeMap<String, Channel>>,
     /// The connections of the previous evaluation. Those that are not used again close with this prober.
@@ -92,6 +95,7 @@ impl Prober {
             gateway: None,
             tls: ClientTls::read(&files)?,
             timeout,
+            rehearses: false,
             channels: Mutex::default(),
             inherited: BTreeMap::new(),
         })
@@ -101,6 +105,12 @@ impl Prober {
     #[must_use]
     pub fn through(self, gateway: String) -> Self {
         Self { gateway: Some(gateway), roster: Vec::new(), ..self }
+    }
+
+    /// Makes the nodes rehearse before a voter returns its problems.
+    #[must_use]
+    pub fn with_rehearsals(self) -> Self {
+        Self { rehearses: true, ..self }
     }
 
     /// Takes over the working connections of `previous`, unless the certificate was renewed since.
@@ -153,9 +163,11 @@ impl Prober {
 
     /// Fetches a voter's list of problems. An error is the reason for the failure.
     pub async fn problems_at(&self, voter: String, refresh: bool) -> Result<ListProblemsResponse, String> {
-        let list = |channel| async move {
-            ProblemsClient::new(channel).list_problems(ListProblemsRequest { refresh }).await
-        };
+        let mut request = Request::new(ListProblemsRequest { refresh });
+        if self.rehearses {
+            request = rehearsals::requesting(request);
+        }
+        let list = |channel| async move { ProblemsClient::new(channel).list_problems(request).await };
         Ok(self.call(&voter, list).await?.into_inner())
     }
 

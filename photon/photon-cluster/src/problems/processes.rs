@@ -26,6 +26,9 @@ use super::{
 };
 use crate::API_PORT;
 
+/// The kind of the problem that a node would not start again.
+pub(super) const RESTART: &str = "restart";
+
 /// The status of one process, as `photon status` prints it.
 #[derive(Debug, Clone, Default, Serialize)]
 #[non_exhaustive]
@@ -74,6 +77,9 @@ pub(super) struct Warning {
     pub(super) fix: String,
     #[serde(skip)]
     pub(super) action: Option<Fix>,
+    /// For a fault on the paths to other nodes, their names.
+    #[serde(skip)]
+    pub(super) peers: Vec<String>,
 }
 
 /// A member of FlareDB or ChainFire.
@@ -128,6 +134,12 @@ impl ProcessRow {
 
     pub(super) fn is_short_of_space(&self) -> bool {
         self.unmet.iter().any(|name| name == "space")
+    }
+
+    /// Why the process, or the node of this `photon-join`, would not start again.
+    pub fn start_failure(&self) -> Option<&str> {
+        let warning = self.warnings.iter().find(|warning| warning.check == RESTART)?;
+        Some(&warning.problem)
     }
 
     /// Whether the process answered, ready or not.

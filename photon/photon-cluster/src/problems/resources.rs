@@ -17,8 +17,11 @@ use photon_runtime::{advice::Fix, roster::RosterNode};
 use super::{
     Prober, ProcessRow,
     findings::Findings,
+    losses::{self, NODE_LOSS},
     prober::{checks_client, if_supported},
-    problem, sort, warning, with_fixes,
+    problem,
+    rehearsals::Cut,
+    sort, warning, with_fixes,
 };
 
 const SERVICES: [(&str, &str); 4] = [
@@ -33,8 +36,13 @@ const PROJECTS_MAX: usize = 30;
 const ERRORS_MAX: usize = 200;
 const PROCESSES_MAX: usize = 2;
 const SUMMARIES: &str = "projects";
-/// The kind whose resource works again, and which is never an error.
-const RECOVERED: &str = "instance-crash";
+/// The kinds whose resources work, and which are never errors.
+const WARNING_KINDS: [&str; 3] = ["instance-crash", NODE_LOSS, "site-node"];
+/// The kinds of problems that explain why a copy of a guest's disk or of an object is lacking.
+const COPY_CAUSES: [(&str, &[&str]); 2] = [
+    (losses::GUESTS_CAUSE, &["inodes", "pools", "qemu", "replica-ports"]),
+    (losses::OBJECTS_CAUSE, &["disk-failed", "disk-missing", "objects-degraded", "objects-unprotected"]),
+];
 
 /// The problems by source, or why it gave none. The reason is empty if another problem explains it.
 pub type Answers = BTreeMap<String, Result<Vec<ResourceProblem>, String>>;
@@ -47,6 +55,12 @@ pub struct Resources {
     pub services: Answers,
     /// From [`ports::probe_cloud`](super::ports::probe_cloud).
     pub ports: Answers,
+    /// From [`Losses::answers`](losses::Losses::answers).
+    pub losses: Answers,
+    /// From [`rehearsals::find_cuts`](super::rehearsals::find_cuts).
+    pub cuts: Vec<Cut>,
+    /// Why the scheduled backups would not outlive the cloud.
+    pub backup_hazard: Option<String>,
 }
 
 /// Asks one process of each service, preferably on `own_node`.
@@ -113,13 +127,26 @@ impl Resources {
                 let node = roster.iter().find(|node| node.name == problem.subject);
                 causes.extend(node.map(|node| format!("node/{}", node.address)));
             }
+            if problem.kind == "failover" {
+                causes.insert(losses::failover_cause(problem.subject.trim_start_matches("plasmavmc/")));
+            }
+            let explained = COPY_CAUSES.iter().filter(|(_, kinds)| kinds.contains(&problem.kind.as_str()));
+            causes.extend(explained.map(|(cause, _)| (*cause).to_owned()));
+        }
+        if distinct.values().any(|(_, found)| is_operators(found) && found.kind == "volume-missing") {
+            causes.insert(losses::GUESTS_CAUSE.to_owned());
+            let failovers = findings.found.iter().filter(|(_, finding)| finding.problem.kind == "failover");
+            findings.consequences.extend(failovers.map(|(id, _)| id.clone()));
         }
         let mut counts = BTreeMap::<&str, usize>::new();
         let mut omitted = BTreeMap::<&str, usize>::new();
         let others = distinct.values().filter(|(_, found)| !is_operators(found));
         let projects: BTreeSet<_> = others.map(|(_, found)| found.project.as_str()).collect();
         let unlisted: BTreeSet<_> = projects.into_iter().skip(PROJECTS_MAX).collect();
-        for (id, (source, found)) in distinct {
+        let mut ordered = Vec::from_iter(distinct);
+        // What might happen must not displace what has happened.
+        ordered.sort_by_key(|(_, (_, found))| found.kind == NODE_LOSS);
+        for (id, (source, found)) in ordered {
             let project = found.project.as_str();
             if unlisted.contains(project) {
                 continue;
@@ -133,9 +160,7 @@ impl Resources {
                 findings.symptoms.extend(is_operators(found).then_some(id));
                 continue;
             }
-            let is_explained =
-                !found.causes.is_empty() && found.causes.iter().all(|cause| causes.contains(cause));
-            if is_explained || !is_operators(found) {
+            if is_explained(found, &causes) || !is_operators(found) {
                 findings.consequences.insert(id);
             }
             findings.add(source, [to_problem(found)]);
@@ -146,8 +171,12 @@ impl Resources {
         }
     }
 
+    fn answers(&self) -> impl Iterator<Item = (&String, &Result<Vec<ResourceProblem>, String>)> {
+        self.services.iter().chain(&self.ports).chain(&self.losses)
+    }
+
     fn note_failures(&self, has_quorum: bool, findings: &mut Findings) {
-        for (source, answer) in self.services.iter().chain(&self.ports) {
+        for (source, answer) in self.answers() {
             if answer.is_err() || !has_quorum {
                 findings.mark_unknown(source);
             }
@@ -161,12 +190,21 @@ impl Resources {
     /// Returns the problems with their sources, by ID. Several nodes may report one blocked site.
     fn distinct(&self) -> BTreeMap<String, (&str, &ResourceProblem)> {
         let mut problems = BTreeMap::new();
-        for (source, answer) in self.services.iter().chain(&self.ports) {
+        for (source, answer) in self.answers() {
             for found in answer.iter().flatten() {
                 problems.entry(to_problem(found).id).or_insert_with(|| (source.as_str(), found));
             }
         }
         problems
+    }
+}
+
+/// A predicted loss needs only one of its possible causes.
+fn is_explained(found: &ResourceProblem, causes: &BTreeSet<String>) -> bool {
+    let mut known = found.causes.iter().map(|cause| cause == losses::INHERITED || causes.contains(cause));
+    match found.kind.as_str() {
+        NODE_LOSS => known.any(|is_known| is_known),
+        _ => !found.causes.is_empty() && known.all(|is_known| is_known),
     }
 }
 
@@ -193,7 +231,7 @@ fn to_problem(found: &ResourceProblem) -> Problem {
         true => found.name.clone(),
         false => format!("{}/{}", found.project, found.name),
     };
-    let is_error = is_operators(found) && found.kind != RECOVERED;
+    let is_error = is_operators(found) && !WARNING_KINDS.contains(&found.kind.as_str());
     let fixes = found.fixes.iter().map(|fix| Fix::from_parts(fix.kind.clone(), fix.arguments.clone()));
     with_fixes(problem(is_error, &found.kind, &subject, &found.message, &found.fix), fixes)
 }

@@ -2,6 +2,7 @@
 
 mod causes;
 mod nodes;
+mod paths;
 #[cfg(test)]
 mod tests;
 
@@ -16,7 +17,7 @@ use super::{
     is_error,
     prober::NodeFacts,
     problem,
-    processes::{Health, ProcessRow},
+    processes::{Health, ProcessRow, RESTART, Warning},
     quorum::{self, Quorum},
     resources::Resources,
     warning, with_fixes,
@@ -30,21 +31,33 @@ const VOTES: &str = "votes";
 
 /// The kinds of notices that are errors. All others are warnings.
 const ERROR_NOTICES: &[&str] = &[
+    "address-conflict",
     "database",
     "disk-failed",
     "disk-missing",
     "dnssec",
+    "gateway",
     "host-access",
+    "inodes",
+    "large-packets",
+    "link",
     "objects-lost",
     "objects-unprotected",
     "overlay",
+    "packet-loss",
+    "qemu",
+    "replica-ports",
+    RESTART,
     "storage-full",
 ];
+/// The kinds of notices that describe a whole node, and are listed once for it.
+const NODE_NOTICES: &[&str] = &["inodes", RESTART];
 /// The kinds of notices about one of LightningSTOR's disks.
 const DISK_NOTICES: &[&str] = &["disk-failed", "disk-missing"];
 /// The kinds of notices that describe a whole service, and are listed once.
 const SERVICE_NOTICES: &[&str] = &[
     "DNS names",
+    "backup-space",
     "budgets",
     "ca-renewed",
     "capacity",
@@ -52,6 +65,7 @@ const SERVICE_NOTICES: &[&str] = &[
     "dns-delegation",
     "dns-secondary",
     "fencing",
+    "gateway",
     "host names",
     "image storage",
     "names",
@@ -62,6 +76,7 @@ const SERVICE_NOTICES: &[&str] = &[
     "objects-unprotected",
     "replication-failing",
     "replication-paused",
+    "resolver",
     "secrets",
     "storage-copies",
     "storage-full",
@@ -92,7 +107,7 @@ pub struct RecordFacts {
     pub problems: Vec<Problem>,
     /// When the last backup succeeded. 0: never.
     pub last_backup_ms: u64,
-    /// Whether any schedule exists.
+    /// Whether any schedule exists whose backups would outlive the cloud.
     pub has_backup_schedule: bool,
 }
 
@@ -127,6 +142,7 @@ pub fn evaluate(evidence: &Evidence<'_>) -> Findings {
     }
     causes::attribute(evidence, &mut findings);
     evidence.resources.check(evidence.roster, has_quorum, &mut findings);
+    paths::attribute(evidence, &mut findings);
     findings
 }
 
@@ -238,8 +254,14 @@ fn check_notices(rows: &[ProcessRow], has_quorum: bool, findings: &mut Findings)
         for notice in &row.warnings {
             let kind = notice.check.as_str();
             let is_error = ERROR_NOTICES.contains(&kind);
-            if SERVICE_NOTICES.contains(&kind) {
-                let problem = problem(is_error, kind, row.service(), &notice.problem, &notice.fix);
+            if kind == "replica-ports" && !has_quorum {
+                // The port to probe comes from the records, which may be stale.
+            } else if NODE_NOTICES.contains(&kind) {
+                let problem = problem(is_error, kind, nodes::node_of(row), &notice.problem, &notice.fix);
+                findings.add(&row.id(), [problem]);
+            } else if SERVICE_NOTICES.contains(&kind) {
+                let message = shared_message(notice, rows);
+                let problem = problem(is_error, kind, row.service(), &message, &notice.fix);
                 findings.add(row.service(), [with_fixes(problem, notice.action.clone())]);
             } else {
                 let problem = process_problem(row, is_error, kind, &notice.problem, &notice.fix);
@@ -265,6 +287,16 @@ fn check_notices(rows: &[ProcessRow], has_quorum: bool, findings: &mut Findings)
             findings.add(&row.id(), [process_problem(row, false, kind, &message, &fix)]);
         }
     }
+}
+
+/// Names all nodes that have lost their gateway or resolver, which they usually share.
+fn shared_message(notice: &Warning, rows: &[ProcessRow]) -> String {
+    if !["gateway", "resolver"].contains(&notice.check.as_str()) {
+        return notice.problem.clone();
+    }
+    let affected = rows.iter().filter(|row| row.warnings.iter().any(|other| other.check == notice.check));
+    let nodes: Vec<_> = affected.map(nodes::node_of).collect();
+    format!("on {}: {}", nodes.join(", "), notice.problem)
 }
 
 fn process_problem(row: &ProcessRow, is_error: bool, kind: &str, message: &str, fix: &str) -> Problem {

@@ -9,7 +9,9 @@ use photon_join_proto::cloud::{
     problems_server::Problems, project_problems_server::ProjectProblems,
 };
 use photon_projects::DEFAULT_PROJECT;
-use photon_runtime::{Action, Resource, advice::invalid_field, authorize, period_start, principal};
+use photon_runtime::{
+    Action, Resource, advice::invalid_field, authorize, health::REHEARSE_METADATA, period_start, principal,
+};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Response, Status};
 
@@ -22,7 +24,11 @@ const MEMBER_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 impl Problems for Api {
     async fn list_problems(&self, request: Request<ListProblemsRequest>) -> Reply<ListProblemsResponse> {
         authorize(principal(&request)?, Action::Read, &Resource::Cluster)?;
-        let report = self.control()?.problems.report_with_resources(request.get_ref().refresh).await?;
+        let monitor = &self.control()?.problems;
+        if request.metadata().contains_key(REHEARSE_METADATA) {
+            monitor.rehearse().await?;
+        }
+        let report = monitor.report_with_resources(request.get_ref().refresh).await?;
         let count = |voters: usize| u32::try_from(voters).unwrap_or(u32::MAX);
         Ok(Response::new(ListProblemsResponse {
             problems: report.problems.clone(),

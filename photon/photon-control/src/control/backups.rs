@@ -7,6 +7,7 @@
 mod checks;
 mod new_target;
 mod servers;
+mod space;
 #[cfg(test)]
 mod tests;
 mod timers;
@@ -52,7 +53,12 @@ const SEALING_PURPOSE: &str = "backup target";
 pub(crate) struct Evidence {
     pub(crate) problems: Vec<Problem>,
     pub(crate) last_success_unix_ms: u64,
+    /// Whether a schedule's backups would outlive the cloud.
     pub(crate) has_schedule: bool,
+    /// Why none of the schedules counts.
+    pub(crate) hazard: Option<String>,
+    /// The directories of the targets, by name.
+    directories: Vec<(String, PathBuf)>,
 }
 
 /// One voter's handle to the backup records.
@@ -90,6 +96,7 @@ impl Backups {
         let upkeep_gate = context.feature_gate(SECRET_ROTATION);
         let backups = Self { upkeep_gate, ..Self::new(store, node, &config.credentials, gate) };
         spawn_until_shutdown(context, "backups", backups.clone().watch(state_dir.to_owned()));
+        spawn_until_shutdown(context, "backup space", space::watch(backups.clone(), context.health.clone()));
         let tls = context.tls.as_ref().map(|tls| tls.client()).unwrap_or_default();
         let context_file = config.credentials.with_file_name(CONTEXT_FILE);
         context.spawn_watcher(
@@ -320,10 +327,13 @@ impl Backups {
         let mut problems = self.timers.lock().problems(&state, now);
         problems.extend(check_problems);
         problems.extend(self.local_schedule_problem());
+        let hazard = state.hazard();
         *self.evidence.lock() = Some(Evidence {
             problems,
             last_success_unix_ms: state.last_success_unix_ms,
-            has_schedule: !state.schedules.is_empty(),
+            has_schedule: !state.schedules.is_empty() && hazard.is_none(),
+            hazard,
+            directories: space::directories(&state),
         });
         if self.timers.lock().is_run_expired(&state, now) {
             self.edit(|current| {

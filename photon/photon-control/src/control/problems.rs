@@ -8,6 +8,7 @@
 //! - A problem ends only after its check has run and passed, or its subject has left the cloud.
 //! - Delays use the monotonic clock.
 
+pub(crate) mod boot;
 pub(crate) mod crashes;
 pub(crate) mod executable;
 mod metrics;

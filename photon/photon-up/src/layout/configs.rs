@@ -49,6 +49,16 @@ impl Layout {
         (data_dir.map_or_else(|| self.folder.join(process), PathBuf::from), disks.collect())
     }
 
+    /// Returns the directories that hold the node's data, including its object disks and storage pools.
+    pub fn all_data_dirs(&self) -> Vec<PathBuf> {
+        let mut dirs = vec![self.folder.clone()];
+        for process in self.processes() {
+            let (data_dir, disks) = self.data_dirs(&process.name);
+            dirs.extend(disks.into_iter().chain([data_dir]).chain(self.pool_paths(&process.name)));
+        }
+        dirs
+    }
+
     /// The sections that every process has.
     pub(super) fn common_sections(&self, service: &str, node: &str, port: u16, admin_port: u16) -> String {
         let (cert, key) = self.certificate(service, node);

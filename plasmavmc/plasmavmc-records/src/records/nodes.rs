@@ -31,6 +31,29 @@ pub struct HostRecord {
     /// The health of the data directory's volumes, without its path or space. `None` before release 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_pool: Option<PoolRecord>,
+    #[serde(default, skip_serializing_if = "RehearsalRecord::is_clean")]
+    pub rehearsal: RehearsalRecord,
+}
+
+/// What a node's rehearsals have found. Nothing is stopped or moved for it. Tenants see the reasons, so they
+/// contain no paths.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RehearsalRecord {
+    /// Why no guest can start on the node.
+    pub obstacle: Option<String>,
+    /// Why new instances go elsewhere, although a failover may use the node.
+    pub avoidance: Option<String>,
+    /// The volumes and replicas whose files are gone.
+    pub missing_volumes: BTreeSet<Uuid>,
+    /// Those of them that a running guest still has open.
+    pub open_volumes: BTreeSet<Uuid>,
+}
+
+impl RehearsalRecord {
+    fn is_clean(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 impl HostRecord {

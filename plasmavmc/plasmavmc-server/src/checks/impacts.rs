@@ -123,6 +123,7 @@ impl Prediction<'_> {
             };
             let mut impact = Impact::new(Kind::Images, outcome, name_or_id(&record.name, *id), reason);
             impact.is_expected = lost.or(all_objects).or(unreadable).is_some_and(|cause| cause.is_expected);
+            impact.is_inherited = true;
             impacts.insert(*id, impact.with_ids(project, id.to_string()));
         }
         impacts
@@ -260,6 +261,7 @@ impl Prediction<'_> {
         }
         let mut impact = Impact::new(Kind::Volumes, outcome, name_or_id(&record.name, *id), reason);
         impact.is_expected = instance.is_none_or(|instance| !instance.record.recovers);
+        impact.is_inherited = instance.is_some();
         Some(impact.with_ids(project, id.to_string()))
     }
 }

@@ -1,13 +1,15 @@
 //! The problems of one instance. This module does no I/O.
 
+use std::collections::BTreeMap;
+
 use photon_checks::ResourceProblem;
 use photon_records::Stored;
 use photon_runtime::advice::FixKind;
 
 use super::{ports::Ports, records::name_or_id};
 use crate::{
-    hosts::CopyFault,
-    metadata::records::{GuestRecord, GuestState, InstanceRecord, NicRecord, Power},
+    hosts::{CopyFault, Host, has_lost_file},
+    metadata::records::{GuestRecord, GuestState, InstanceRecord, NicRecord, Power, VolumeRecord},
     reconciler::{IO_ERROR, KILLED_AFTER_HANG, RESTARTED},
 };
 
@@ -94,6 +96,41 @@ pub(super) fn handover(instance: &Stored<InstanceRecord>, now_unix_ms: u64) -> O
     let fix = "an operator must repair that drive; see: photon node pools";
     let is_recent = now_unix_ms.abs_diff(handover.unix_ms) < CRASH_AGE_MAX_MS;
     is_recent.then(|| ResourceProblem::new("instance-crash", project, &name, message, fix))
+}
+
+/// Reports a volume whose file, or that of its replica, is gone. An instance has one such problem.
+pub(super) fn missing_file(
+    volume: &Stored<VolumeRecord>,
+    instance: Option<&Stored<InstanceRecord>>,
+    hosts: &BTreeMap<String, Host>,
+) -> Option<ResourceProblem> {
+    let Stored { project, id, record, .. } = volume;
+    let lacks_file =
+        |node: &&String| hosts.get(*node).is_some_and(|host| has_lost_file(&host.record, *id, record));
+    let node = record.machine.iter().chain(&record.copies).find(lacks_file)?;
+    let volume_name = name_or_id(&record.name, *id);
+    let name = instance
+        .map_or_else(|| volume_name.clone(), |instance| name_or_id(&instance.record.name, instance.id));
+    let is_replica = record.machine.as_ref() != Some(node);
+    let is_open = hosts[node].record.rehearsal.open_volumes.contains(id);
+    let mut message = match is_replica {
+        true => format!("the replica of volume {volume_name} is missing on node {node}"),
+        false => format!("the file of volume {volume_name} is missing on node {node}"),
+    };
+    let advice = match instance.map(|instance| instance.record.power) {
+        Some(_) if is_open => {
+            message += &format!(", and only the running instance {name} still has its data");
+            format!(
+                "do not shut the guest down from inside; this saves the disk, and then restarts it like a power cut: photon vm restart {name}"
+            )
+        }
+        Some(Power::Off) if is_replica => format!("this copies it again: photon vm start {name}"),
+        Some(_) if is_replica => format!("this copies it again: photon vm restart {name}"),
+        _ => format!(
+            "an operator must put {id}.qcow2 back on that node, or restore the volume; see: photon vm volume show {volume_name}"
+        ),
+    };
+    Some(ResourceProblem::new("volume-missing", project, &name, message, advice))
 }
 
 /// Reports an instance whose port has been deleted. The message names the first such port.

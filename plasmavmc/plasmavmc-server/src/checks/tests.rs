@@ -120,12 +120,14 @@ impl Cloud {
 #[test]
 fn instance_and_volume_depend_on_the_standby_node() {
     type Case = (fn(&mut Cloud), Outcome, &'static str);
-    let cases: [Case; 11] = [
+    let cases: [Case; 13] = [
         (|_| {}, FailingOver, "restarts on host-2"),
         (|cloud| cloud.instance().power = Power::Off, FailingOver, "stays stopped"),
         (|cloud| cloud.use_pool(POOL_FULL), FailingOver, "restarts on host-2"),
         (|cloud| cloud.use_pool("is not mounted"), Unavailable, "is not mounted"),
         (|cloud| cloud.instance().is_leased = false, Unavailable, "not restarted"),
+        (|cloud| cloud.standby().record.rehearsal.obstacle = Some("no QEMU".into()), Unavailable, "no QEMU"),
+        (|cloud| cloud.standby().record.rehearsal.avoidance = Some("a typo".into()), FailingOver, "host-2"),
         (|cloud| cloud.standby().is_cordoned = true, Unavailable, "takes no new instances"),
         (|cloud| cloud.standby().reserved.memory_mib = 1, Unavailable, "memory"),
         (|cloud| cloud.loss.stores_without_quorum.push("flaredb".to_owned()), Unavailable, "quorum"),

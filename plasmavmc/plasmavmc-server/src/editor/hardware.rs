@@ -48,6 +48,22 @@ impl Transaction<'_, '_> {
         }
     }
 
+    /// Like [`Self::suitable_nodes`], but avoids nodes whose rehearsal has failed while another one is open.
+    pub(super) async fn nodes_for_new_work(
+        &self,
+        requested: Option<&str>,
+        check: impl Fn(&HostRecord) -> Result<(), String>,
+    ) -> Result<Option<BTreeSet<String>>, EditError> {
+        let strict = |host: &HostRecord| {
+            check(host).and_then(|()| host.rehearsal.avoidance.clone().map_or(Ok(()), Err))
+        };
+        let hosts = self.hosts.all().await?;
+        match hosts.values().any(|host| !host.is_dead && !host.is_cordoned && strict(&host.record).is_ok()) {
+            true => self.suitable_nodes(requested, strict).await,
+            false => self.suitable_nodes(requested, &check).await,
+        }
+    }
+
     /// Returns the candidates that can provide an instance's hardware. Fails if all of them are rejected.
     pub(super) fn capable_nodes(
         &self,

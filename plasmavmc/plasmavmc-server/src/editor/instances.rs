@@ -249,7 +249,7 @@ impl Transaction<'_, '_> {
         let resources = self.compute_resources(record);
         let disk_gib = disks.new_gib.values().sum();
         let node = disks.required_node(non_empty(&request.machine))?;
-        let suitable = self.suitable_nodes(node, |host| check_node(record, host)).await?;
+        let suitable = self.nodes_for_new_work(node, |host| check_node(record, host)).await?;
         let placement = PlacementRequest {
             resources: Resources { disk_gib, ..resources },
             machine: node,

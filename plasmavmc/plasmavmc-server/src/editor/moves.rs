@@ -98,8 +98,8 @@ impl Change for MoveInstance<'_> {
             };
             let can_migrate_live =
                 |host: &HostRecord| can_start(host).and_then(|()| platform.check_migration(&source, host));
-            let mut preferences = vec![transaction.suitable_nodes(node, can_start).await?];
-            if let Ok(Some(live_nodes)) = transaction.suitable_nodes(node, can_migrate_live).await {
+            let mut preferences = vec![transaction.nodes_for_new_work(node, can_start).await?];
+            if let Ok(Some(live_nodes)) = transaction.nodes_for_new_work(node, can_migrate_live).await {
                 preferences.insert(0, Some(live_nodes));
             }
             let chosen = transaction.reserve_destination((id, &record), &volumes, node, &preferences).await?;

@@ -233,7 +233,7 @@ impl Transaction<'_, '_> {
         Ok(current.map(|mark| outdate(mark, before, rebuild.image.into(), &rebuild.first_boot)))
     }
 
-    /// Takes back a pending rebuild. The node may have created the new file.
+    /// Reverts a pending rebuild. The node may have created the new file.
     pub(super) async fn abandon_rebuild(&mut self, record: &mut InstanceRecord) -> Result<(), EditError> {
         let Some(rebuild) = record.rebuild.take() else { return Ok(()) };
         self.release_image_reference(rebuild.image, rebuild.volume);

@@ -42,6 +42,12 @@ pub(crate) fn pool_fault(node: &str, host: &HostRecord, pool: &str) -> Option<Co
     Some(CopyFault { reason, is_readable: problem == POOL_FULL, is_lasting })
 }
 
+/// Whether a working drive of the node lacks a volume's file.
+pub(crate) fn has_lost_file(host: &HostRecord, id: Uuid, volume: &VolumeRecord) -> bool {
+    host.rehearsal.missing_volumes.contains(&id)
+        || report(host, &volume.pool).is_some_and(|report| report.lost_volumes.contains(&id))
+}
+
 /// Returns the fault of a node's existing copy of a volume.
 pub(crate) fn copy_fault(
     node: &str,
@@ -51,6 +57,10 @@ pub(crate) fn copy_fault(
 ) -> Option<CopyFault> {
     if report(host, &volume.pool).is_some_and(|report| report.lost_volumes.contains(&id)) {
         let reason = format!("storage pool {} on {node} has lost a disk's file", pool_name(&volume.pool));
+        return Some(CopyFault { reason, is_readable: false, is_lasting: true });
+    }
+    if host.rehearsal.missing_volumes.contains(&id) {
+        let reason = format!("a disk's file is missing on {node}");
         return Some(CopyFault { reason, is_readable: false, is_lasting: true });
     }
     pool_fault(node, host, &volume.pool)

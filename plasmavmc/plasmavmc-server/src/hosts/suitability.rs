@@ -4,6 +4,7 @@ use crate::metadata::records::{HostRecord, InstanceRecord, Power};
 
 /// Checks that a node can start the instance.
 pub(crate) fn check_node(record: &InstanceRecord, host: &HostRecord) -> Result<(), String> {
+    host.rehearsal.obstacle.clone().map_or(Ok(()), Err)?;
     check_cpus(record, host)?;
     record.hardware.as_ref().map_or(Ok(()), |hardware| hardware.check_node(host.capabilities.as_ref()))
 }

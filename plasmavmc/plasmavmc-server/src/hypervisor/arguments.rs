@@ -15,7 +15,7 @@ use super::{
     windows,
 };
 
-const SANDBOX: &str = "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny";
+pub(super) const SANDBOX: &str = "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny";
 /// Machine features that guests do not need.
 const DISABLED_FEATURES: &str = "usb=off,smbus=off,vmport=off,dump-guest-core=off";
 /// The PCI addresses of fixed devices. The root ports for hot-pluggable devices come before them.

@@ -32,7 +32,7 @@ use super::{
 };
 use crate::images::tools::{GROUP, grant_tool_access};
 
-const DAEMON: &str = "qemu-storage-daemon";
+pub(super) const DAEMON: &str = "qemu-storage-daemon";
 /// The resource limits of each daemon.
 const DAEMON_LIMITS: ProcessLimits = ProcessLimits { memory_mib: 512, cpus: 1 };
 /// The start of an unused UID range below the guests'. A daemon's UID is this plus its port, and therefore

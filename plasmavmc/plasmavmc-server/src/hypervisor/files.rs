@@ -22,7 +22,7 @@ use super::{
     protocol::LOG,
 };
 
-const TUN_DEVICE: &str = "/dev/net/tun";
+pub(super) const TUN_DEVICE: &str = "/dev/net/tun";
 
 /// Owns the descriptors that a guest will inherit.
 #[derive(Debug, Default)]

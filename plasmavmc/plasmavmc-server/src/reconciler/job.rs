@@ -9,6 +9,7 @@ mod prepare;
 mod rebuild;
 mod replica_snapshots;
 mod replicas;
+mod rescue;
 mod restores;
 mod snapshots;
 
@@ -34,6 +35,7 @@ use super::{
     metrics::EventMetrics,
     observed::{ObservedState, StepOutput},
     protection::ProtectionChecks,
+    rehearsals::Findings,
     silence::HungGuests,
     snapshot_transfers::SnapshotTransfers,
     source_checks::SourceChecks,
@@ -86,6 +88,7 @@ pub(super) struct NodeServices {
     pub(super) templates: Templates,
     pub(super) lease: Lease,
     pub(super) protection: ProtectionChecks,
+    pub(super) findings: Findings,
     pub(super) backup_views: ViewRequests,
     pub(super) host_shutdown: HostShutdown,
     /// Cancelled when this process stops managing its guests. The guests keep running.
@@ -120,6 +123,9 @@ impl<'a> Job<'a> {
             Step::Seed => self.build_seed().await,
             Step::SettleLease => self.sync_lease_mode().await,
             Step::Start => self.start().await,
+            Step::PressPowerButton | Step::SwitchOff if Box::pin(self.rescue_deleted_disks()).await? => {
+                Ok(StepOutput::Done)
+            }
             Step::PressPowerButton => self.press_power_button().await,
             Step::SwitchOff => without_output(self.guest()?.power_off().await),
             Step::Pause => without_output(self.guest()?.pause().await),

@@ -6,12 +6,12 @@ use metadata_store::{Commit, MetadataStore as _, StoreError, Write, encode};
 use nix::sys::{statvfs::statvfs, sysinfo::sysinfo};
 use photon_runtime::{errors::chain, next_tick};
 use plasmavmc_placement::Resources;
-use tokio::time::timeout_at;
 
 use crate::{
     config::NodeConfig,
     editor::Editor,
     metadata::{ServiceStore, keys, records::HostRecord},
+    reconciler::Findings,
     volumes::Pools,
 };
 
@@ -65,12 +65,20 @@ fn allocated_bytes(dir: &Path) -> io::Result<u64> {
 }
 
 /// Waits for the store to open, then keeps the host record up to date until cancelled.
-pub(crate) async fn publish_host(node: &str, host: &HostRecord, pools: &Pools, editor: &Editor) {
+pub(crate) async fn publish_host(
+    node: &str,
+    host: &HostRecord,
+    pools: &Pools,
+    findings: &Findings,
+    editor: &Editor,
+) {
     let store = editor.store();
     store.opened().await;
     let mut published = None;
+    let mut findings = findings.subscribe();
     loop {
-        let host = pools.describe(host);
+        let with_pools = pools.describe(host);
+        let host = findings.borrow_and_update().describe(with_pools.clone());
         // The cache shows other processes' changes, but may lag behind the last write.
         let is_cached = editor.hosts().get(node).is_some_and(|cached| cached.record == host);
         if !is_cached || published.as_ref() != Some(&host) {
@@ -82,7 +90,11 @@ pub(crate) async fn publish_host(node: &str, host: &HostRecord, pools: &Pools, e
                 }
             };
         }
-        timeout_at(next_tick(CHECK_INTERVAL).deadline(), pools.until_changed(&host)).await.ok();
+        tokio::select! {
+            () = next_tick(CHECK_INTERVAL) => {}
+            () = pools.until_changed(&with_pools) => {}
+            Ok(()) = findings.changed() => {}
+        }
     }
 }
 

@@ -30,6 +30,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
+use uuid::Uuid;
 
 use self::directory::{PoolDirectory, Usage};
 pub(super) use self::links::{Links, PoolFile};
@@ -109,6 +110,20 @@ impl Pools {
             .filter(|(name, state)| !name.is_empty() && state.is_ok())
             .map(|(name, _)| name.clone())
             .collect()
+    }
+
+    /// Whether the latest probe of a pool did not find a volume's file there.
+    pub(super) fn has_lost(&self, id: Uuid) -> bool {
+        self.states.borrow().values().flatten().any(|usage| usage.lost_volumes.contains(&id))
+    }
+
+    /// Returns a named pool that had no inodes left at its latest probe.
+    pub(crate) fn without_inodes(&self) -> Option<String> {
+        let states = self.states.borrow();
+        let mut named = states.iter().filter(|(name, _)| !name.is_empty());
+        named
+            .find(|(_, state)| state.as_ref().is_ok_and(|usage| usage.lacks_inodes))
+            .map(|(name, _)| name.clone())
     }
 
     /// Returns why a pool failed its latest probe.

@@ -151,6 +151,7 @@ impl Prediction<'_> {
             _ => unnamed(instance.outcome().min(Outcome::Unavailable), format!("instance {name}: {reason}")),
         };
         impact.is_expected = instance.is_expected;
+        impact.is_inherited = !instance.outcome().works();
         impact
     }
 

@@ -6,16 +6,16 @@ use photon_runtime::pki::write_private;
 use serde::{Serialize, de::DeserializeOwned};
 
 #[derive(Debug)]
-pub(super) struct JsonFile<T> {
+pub(crate) struct JsonFile<T> {
     path: PathBuf,
-    pub(super) value: T,
+    pub(crate) value: T,
     saved: T,
     has_logged_failure: bool,
 }
 
 impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> JsonFile<T> {
     /// A missing or damaged file has the default value.
-    pub(super) fn load(path: PathBuf) -> Self {
+    pub(crate) fn load(path: PathBuf) -> Self {
         let result = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
         let value: T = result.unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
@@ -27,7 +27,7 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> JsonFile<T> 
     }
 
     /// Writes the value if it has changed. The next call repeats a failed write.
-    pub(super) fn save(&mut self) {
+    pub(crate) fn save(&mut self) {
         if self.saved == self.value {
             return;
         }

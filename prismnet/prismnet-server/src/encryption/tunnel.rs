@@ -97,7 +97,7 @@ impl Tunnel {
         let namespace = fs::metadata("/proc/self/ns/net").map_or(0, |file| file.ino());
         let hash = digest(&SHA256, format!("{namespace} {node}").as_bytes());
         let suffix = hash.as_ref().first_chunk().copied().map_or(0, u32::from_be_bytes);
-        Self { name: format!("prismwg{suffix:08x}") }
+        Self { name: format!("{}{suffix:08x}", super::INTERFACE_PREFIX) }
     }
 
     pub(super) fn exists(&self) -> bool {

@@ -521,6 +521,12 @@ pub(crate) struct NodeStatusRecord {
     /// Keyed by port.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) refusals: BTreeMap<Uuid, RefusalRecord>,
+    /// An ephemeral TCP port that accepts connections, for the other nodes' probes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) probe_port: Option<u16>,
+    /// The MAC addresses with which the node answers for routers and floating IPs.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) uplink_macs: BTreeSet<[u8; 6]>,
 }
 
 /// An address that a guest in a LAN network wants but may not use.

@@ -1,14 +1,17 @@
 //! Sends a packet along each kind of path, and blocks until it arrives. `bpf/probes.h` is the other half.
 
 use std::{
-    collections::BTreeMap,
+    collections::BTreeSet,
     io::{self, Read as _},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     num::NonZeroU32,
     time::{Duration, Instant},
 };
 
-use nix::net::if_::{if_nameindex, if_nametoindex};
+use nix::{
+    net::if_::{if_nameindex, if_nametoindex},
+    sys::socket::{setsockopt, sockopt::RcvBufForce},
+};
 use photon_addresses::{frames::checksum, link};
 use prismnet_fabric::Mac;
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
@@ -26,42 +29,53 @@ const OVERLAY_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBE_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(169, 254, 192, 0));
 const PROBE_ETHER_TYPE: u16 = 0x88b5;
 const OVERLAY_REQUEST: [u8; 14] = [2, 0, 0, 0, 1, 1, 2, 0, 0, 0, 0, 2, 0x88, 0xb5];
+/// A request has the peer's address after its header, and then a number.
+const NUMBER_OFFSET: usize = OVERLAY_REQUEST.len() + 16;
+const REPLY_BUFFER_BYTES: usize = 8 << 20;
 /// Only a socket for all protocols sees frames before the program.
 const ETH_P_ALL: u16 = 3;
 const DISCARD_PORT: u16 = 9;
 /// An ICMP echo request with its checksum.
 const PING: [u8; 8] = [8, 0, 0xf7, 0xff, 0, 0, 0, 0];
 
-/// Sends a frame through the program and the tunnel to each peer, and returns those that do not echo it.
+/// Sends frames of the given sizes through the program and the tunnel, and returns those that are not echoed.
 pub(super) fn overlay(
     namespace: &ServiceNamespace,
-    mut peers: BTreeMap<IpAddr, String>,
-) -> io::Result<Vec<String>> {
+    frames: &[(IpAddr, usize)],
+) -> io::Result<BTreeSet<usize>> {
     let socket = namespace.run_inside(|| {
         // The link to the program is the newest interface; 1 is the loopback interface.
         let newest = if_nameindex()?.iter().map(|link| link.index()).max();
         open_link(newest.filter(|index| *index > 1).ok_or(io::ErrorKind::NotFound)?, PROBE_ETHER_TYPE)
     });
     let mut socket = socket.map_err(io::Error::other)?;
-    let mut unsent: Vec<_> = peers.keys().copied().collect();
-    let deadline = Instant::now() + OVERLAY_TIMEOUT;
-    let mut frame = [0; 30];
-    while !peers.is_empty() {
-        // Replies are read between the requests, so that they do not overflow the socket's buffer.
-        if let Some(peer) = unsent.pop() {
-            socket.send(&[&OVERLAY_REQUEST[..], &mapped(peer)].concat())?;
+    // Replies from a slow path arrive together.
+    setsockopt(&socket, RcvBufForce, &REPLY_BUFFER_BYTES).ok();
+    // Tells this round's replies from late ones.
+    let first_number = u64::from(rand::random::<u32>());
+    let mut missing: BTreeSet<usize> = (0..frames.len()).collect();
+    let mut reply = [0; NUMBER_OFFSET + 8];
+    let mut receive = |socket: &mut Socket, missing: &mut BTreeSet<usize>| {
+        let is_received = socket.read(&mut reply).is_ok();
+        let number = reply.last_chunk().copied().map(u64::from_be_bytes).filter(|_| is_received);
+        let index = number.and_then(|number| usize::try_from(number.checked_sub(first_number)?).ok());
+        if let Some(index) = index {
+            missing.remove(&index);
         }
-        socket.set_nonblocking(!unsent.is_empty())?;
-        if socket.read(&mut frame).is_ok()
-            && let Some(peer) = frame.last_chunk::<16>()
-        {
-            peers.remove(&Ipv6Addr::from(*peer).to_canonical());
-        }
-        if unsent.is_empty() && Instant::now() > deadline {
-            break;
-        }
+        is_received
+    };
+    socket.set_nonblocking(true)?;
+    for (number, (peer, bytes)) in (first_number..).zip(frames) {
+        let mut request = [&OVERLAY_REQUEST[..], &mapped(*peer), &number.to_be_bytes()].concat();
+        request.resize(request.len().max(*bytes), 0);
+        socket.send(&request)?;
+        receive(&mut socket, &mut missing);
     }
-    Ok(peers.into_values().collect())
+    socket.set_nonblocking(false)?;
+    let deadline = Instant::now() + OVERLAY_TIMEOUT;
+    // A process that was not scheduled in time still reads the replies that have arrived.
+    while !missing.is_empty() && (receive(&mut socket, &mut missing) || Instant::now() < deadline) {}
+    Ok(missing)
 }
 
 /// Pings through a node's port. The reply takes the same way as a guest's.

@@ -15,6 +15,7 @@ use prismnet_fabric::{
     Mac, Vni,
     reserved::{NAT_NETWORK, ROUTED_NETWORK},
 };
+use tokio::sync::watch;
 
 use super::memberships::Memberships;
 use crate::{devices::DeviceState, plan::Plan};
@@ -28,7 +29,9 @@ pub(super) struct Announcer {
     live_nodes: usize,
     /// The number of announcements sent, by uplink and address.
     sent: BTreeMap<(u32, IpAddr), u8>,
-    /// The same by a LAN's interface and a guest's interface.
+    /// The keys of `sent`.
+    pub(super) addresses: watch::Sender<BTreeSet<(u32, IpAddr)>>,
+    /// Like `sent`, by a LAN's interface and a guest's interface.
     sent_macs: BTreeMap<(u32, u32), u8>,
     memberships: Memberships,
     has_logged_failure: bool,
@@ -40,6 +43,7 @@ impl Announcer {
             verdicts,
             live_nodes: 0,
             sent: BTreeMap::new(),
+            addresses: watch::Sender::default(),
             sent_macs: BTreeMap::new(),
             memberships: Memberships::default(),
             has_logged_failure: false,
@@ -71,6 +75,9 @@ impl Announcer {
             {
                 tracing::warn!(%error, "could not announce addresses on the LAN");
             }
+        }
+        if !self.addresses.borrow().iter().eq(sent.keys()) {
+            self.addresses.send_replace(sent.keys().copied().collect());
         }
         self.sent = sent;
         self.join_groups();

@@ -58,7 +58,7 @@ const EXPIRY_FAILING: &str = "some ended connections cannot be removed, and coun
 pub(super) struct Worker {
     host: DeviceConfig,
     config: NodeConfig,
-    announcer: Announcer,
+    pub(super) announcer: Announcer,
     /// The health of the uplinks, shown by `photon status`.
     condition: Condition,
     /// The network namespace in which the guest services listen.

@@ -25,20 +25,20 @@ const MESSAGE_BYTES_MAX: usize = 65_535;
 
 /// The upstream DNS resolvers.
 #[derive(Debug)]
-pub(super) struct Resolvers {
+pub(crate) struct Resolvers {
     /// If empty, the resolvers in `/etc/resolv.conf` are used.
     configured: Vec<IpAddr>,
     port: u16,
 }
 
 impl Resolvers {
-    pub(super) fn new(configured: Vec<IpAddr>) -> Self {
+    pub(crate) fn new(configured: Vec<IpAddr>) -> Self {
         Self { configured, port: 53 }
     }
 
     /// Returns the first successful response, or else the last error response, or `None` if no resolver
     /// responds. With `allow_tcp`, a truncated response is retried over TCP.
-    pub(super) async fn resolve(&self, query: &[u8], allow_tcp: bool) -> Option<Vec<u8>> {
+    pub(crate) async fn resolve(&self, query: &[u8], allow_tcp: bool) -> Option<Vec<u8>> {
         let mut error_reply = None;
         for resolver in self.addresses().await.into_iter().take(RESOLVERS_MAX) {
             let request = exchange((resolver, self.port).into(), query, allow_tcp);
@@ -54,7 +54,7 @@ impl Resolvers {
         error_reply
     }
 
-    async fn addresses(&self) -> Vec<IpAddr> {
+    pub(crate) async fn addresses(&self) -> Vec<IpAddr> {
         if self.configured.is_empty() {
             // Read the file every time, because a new DHCP lease on the node can change it.
             return parse_resolv_conf(&fs::read_to_string(RESOLV_CONF).await.unwrap_or_default());

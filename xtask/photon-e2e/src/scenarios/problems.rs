@@ -52,3 +52,23 @@ pub(super) async fn heartbeat_stops_with_errors_and_on_a_restored_copy(run: Run)
 pub(super) async fn expected_states_raise_no_alarms(run: Run) -> Result<()> {
     script(run, "problems/expected.sh").await
 }
+
+pub(super) async fn doctor_rehearses_and_saves_a_deleted_disk(run: Run) -> Result<()> {
+    script(run, "problems/rehearsals.sh").await
+}
+
+pub(super) async fn problems_of_hosts_are_reported(run: Run) -> Result<()> {
+    script(run, "problems/hosts.sh").await
+}
+
+pub(super) async fn problems_of_the_network_are_reported(run: Run) -> Result<()> {
+    script(run, "problems/network.sh").await
+}
+
+pub(super) async fn doctor_names_accidents_on_a_host(run: Run) -> Result<()> {
+    script(run, "problems/accidents.sh").await
+}
+
+pub(super) async fn busy_cloud_raises_no_false_alarms(run: Run) -> Result<()> {
+    script(run, "problems/busy.sh").await
+}

@@ -193,7 +193,7 @@ pub(super) async fn adopt_or_run(cloud: &Cloud<'_>) -> Result<bool> {
 async fn run_locally(cloud: &Cloud<'_>, settings: &Settings) -> Result<BackupRow> {
     let target = own_target(cloud, settings)?;
     let rotation = Rotation::new(cloud, &target)?;
-    let backup = rotation.back_up().await?;
+    let (backup, _hazard) = rotation.back_up().await?;
     Box::pin(rotation.expire(&backup.name, settings.retention())).await?;
     Ok(backup)
 }

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use photon_runtime::{advice::Fix, health};
 use serde::Deserialize;
 
-use super::Warning;
+use super::{RESTART, Warning};
+
+/// The conditions whose warnings have another kind than their name.
+const KINDS: [(&str, &str); 2] = [("boot", RESTART), (health::OVERDUE_NOTICE, "skipped")];
 
 /// The part of the report that is shown.
 #[derive(Debug, Default, Deserialize)]
@@ -22,6 +25,9 @@ pub(super) struct Report {
     /// The fixes of warnings, by condition.
     #[serde(default)]
     fixes: BTreeMap<String, Fix>,
+    /// The nodes that warnings are about, by condition.
+    #[serde(default)]
+    peers: BTreeMap<String, Vec<String>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -58,8 +64,14 @@ impl Report {
     pub(super) fn warnings(&self) -> Vec<Warning> {
         let warnings = self.conditions.iter().filter_map(|(name, condition)| {
             let health::Warning { problem, fix, .. } = condition.warning()?;
-            let action = self.fixes.get(name).cloned();
-            Some(Warning { check: name.clone(), problem: problem.to_owned(), fix: fix.to_owned(), action })
+            let alias = KINDS.iter().find(|(condition, _)| condition == name);
+            Some(Warning {
+                check: alias.map_or(name.as_str(), |(_, kind)| kind).to_owned(),
+                problem: problem.to_owned(),
+                fix: fix.to_owned(),
+                action: self.fixes.get(name).cloned(),
+                peers: self.peers.get(name).cloned().unwrap_or_default(),
+            })
         });
         warnings.collect()
     }

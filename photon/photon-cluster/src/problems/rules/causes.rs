@@ -38,6 +38,8 @@ pub(super) fn attribute(evidence: &Evidence<'_>, findings: &mut Findings) {
         }
     }
 
+    attribute_to_hosts(findings);
+
     let mut voters = BTreeSet::new();
     for row in evidence.processes.iter().filter(|row| row.is_store() && !row.is_ready()) {
         let node = row.node.clone().unwrap_or_default();
@@ -57,6 +59,27 @@ pub(super) fn attribute(evidence: &Evidence<'_>, findings: &mut Findings) {
         findings.hide(REDUCED_QUORUM);
     } else {
         findings.consequences.insert(quorum.id);
+    }
+}
+
+/// Attributes problems to the faults that the nodes' rehearsals and probes have found.
+fn attribute_to_hosts(findings: &mut Findings) {
+    let problems: Vec<_> = findings.found.values().map(|finding| finding.problem.clone()).collect();
+    for cause in problems.iter().filter(|problem| is_error(problem)) {
+        let consequences: &[&str] = match cause.kind.as_str() {
+            "clock" | "certificate" => {
+                // Certificates are reissued at the next start.
+                findings.hide(&format!("restart/{}", cause.subject));
+                &[]
+            }
+            "gateway" => &["resolver"],
+            "inodes" => &["audit", "audit-log", "failover", "usage"],
+            "qemu" => &["confinement", "failover"],
+            "replica-ports" => &["failover"],
+            _ => &[],
+        };
+        let explained = problems.iter().filter(|problem| consequences.contains(&problem.kind.as_str()));
+        findings.consequences.extend(explained.map(|problem| problem.id.clone()));
     }
 }
 

@@ -61,7 +61,7 @@ pub(super) fn is_full(evidence: &Evidence<'_>, row: &ProcessRow) -> bool {
     matches!(facts, Some(Ok(node)) if node.inspection.disk_free_bytes < FREE_ERROR_BYTES)
 }
 
-fn node_of(row: &ProcessRow) -> &str {
+pub(super) fn node_of(row: &ProcessRow) -> &str {
     row.node.as_deref().unwrap_or(STANDALONE_NODE)
 }
 
@@ -109,13 +109,17 @@ fn check_backup(evidence: &Evidence<'_>, now_ms: u64) -> Option<Problem> {
     }
     let last_ms = evidence.last_backup_ms()?;
     let message = match now_ms.abs_diff(last_ms) / 1_000 / DAY_S {
-        _ if last_ms == 0 => "no reachable node has taken a backup".to_owned(),
+        _ if last_ms == 0 => "no reachable node has taken a backup that would outlive the cloud".to_owned(),
         ..BACKUP_WARNING_DAYS => return None,
         _ if last_ms > now_ms => "the last backup is dated in the future, so its age is unknown".to_owned(),
         days => format!("the last backup is {days} days old"),
     };
+    let message = match &evidence.resources.backup_hazard {
+        Some(hazard) => hazard.clone(),
+        None => message,
+    };
     let target = FixKind::AddBackupTarget.fix();
     let schedule = FixKind::AddBackupSchedule.fix();
-    let advice = format!("on a voter: {target}; {schedule}");
+    let advice = format!("on a voter, with a drive or S3 service outside the cloud: {target}; {schedule}");
     Some(with_fixes(warning("backup", "cloud", message, &advice), [target, schedule]))
 }

@@ -6,6 +6,7 @@ use super::{nodes::DAY_S, *};
 use crate::problems::{
     RefusedStore,
     processes::{Member, Warning},
+    rehearsals::Cut,
 };
 
 const NOW_S: u64 = 1_800_000_000;
@@ -15,6 +16,7 @@ struct Cloud {
     processes: Vec<ProcessRow>,
     nodes: BTreeMap<String, Result<NodeFacts, String>>,
     in_maintenance: Option<&'static str>,
+    resources: Resources,
 }
 
 fn process(service: &str, node: &str) -> ProcessRow {
@@ -28,6 +30,11 @@ fn process(service: &str, node: &str) -> ProcessRow {
         members: NAMES.map(|node| Member { endpoint: endpoint(node), is_voter: true }).to_vec(),
         ..ProcessRow::default()
     }
+}
+
+fn notice_of(kind: &str, peers: &[&str]) -> Warning {
+    let peers = peers.iter().map(|peer| (*peer).to_owned()).collect();
+    Warning { check: kind.into(), problem: "p".into(), fix: "f".into(), action: None, peers }
 }
 
 impl Cloud {
@@ -50,6 +57,7 @@ impl Cloud {
             processes: services.concat(),
             nodes: NAMES.map(|name| (name.to_owned(), Ok(facts(name)))).into(),
             in_maintenance: None,
+            resources: Resources::default(),
         }
     }
 
@@ -64,6 +72,14 @@ impl Cloud {
         }
     }
 
+    /// Adds PrismNET to each node, with a fault on the paths to these peers.
+    fn report_paths(&mut self, kind: &str, peers: [&[&str]; 3]) {
+        for (node, peers) in NAMES.into_iter().zip(peers) {
+            let warnings = Vec::from_iter((!peers.is_empty()).then(|| notice_of(kind, peers)));
+            self.processes.push(ProcessRow { warnings, ..process("prismnet", node) });
+        }
+    }
+
     fn evaluate(&self) -> Findings {
         let records = self.in_maintenance.map(|node| {
             let problems = vec![warning("maintenance", node, crate::maintenance::IN_MAINTENANCE, "")];
@@ -74,7 +90,7 @@ impl Cloud {
             roster: &[],
             nodes: &self.nodes,
             records: records.as_ref(),
-            resources: &Resources::default(),
+            resources: &self.resources,
         })
     }
 
@@ -175,8 +191,7 @@ fn dead_node_explains_degraded_objects_but_not_lost_ones() {
     let mut row = process("lightningstor", "a");
     row.notes =
         [("disks".to_owned(), "degraded: disks at lightningstor.c:7202 are unavailable".to_owned())].into();
-    let notice =
-        |check: &str| Warning { check: check.into(), problem: "p".into(), fix: "f".into(), action: None };
+    let notice = |check: &str| notice_of(check, &[]);
     row.warnings = ["objects-degraded", "objects-lost"].map(notice).into();
     cloud.processes.extend([row, process("lightningstor", "c")]);
     assert!(cloud.summary().contains("disk/lightningstor/a") && cloud.evaluate().consequences.is_empty());
@@ -191,8 +206,7 @@ fn stopped_process_sends_one_message() {
     for (service, kind) in [("lightningstor", "objects-degraded"), ("plasmavmc", "failover")] {
         let mut cloud = Cloud::healthy();
         let mut row = process(service, "a");
-        row.warnings =
-            vec![Warning { check: kind.into(), problem: "p".into(), fix: "f".into(), action: None }];
+        row.warnings = vec![notice_of(kind, &[])];
         cloud.processes.extend([row, ProcessRow { health: Health::NoAnswer, ..process(service, "c") }]);
         assert_eq!(cloud.notified(), [format!("process/{service}/c")]);
     }
@@ -231,6 +245,7 @@ fn notice_about_a_whole_service_is_listed_once() {
         problem: "p".to_owned(),
         fix: "f".to_owned(),
         action: None,
+        peers: Vec::new(),
     };
     for row in &mut cloud.processes[..2] {
         row.warnings = vec![notice("capacity"), notice("new")];
@@ -277,8 +292,7 @@ fn missing_disk_is_one_problem() {
     let mut cloud = Cloud::healthy();
     let mut row = process("lightningstor", "a");
     row.notes = ["placement", "disks"].map(|name| (name.to_owned(), "a disk is missing".to_owned())).into();
-    row.warnings =
-        vec![Warning { check: "disk-missing".into(), problem: "p".into(), fix: "f".into(), action: None }];
+    row.warnings = vec![notice_of("disk-missing", &[])];
     cloud.processes.push(row);
     assert_eq!(cloud.summary(), "error disk-missing/lightningstor/a");
 }
@@ -294,9 +308,45 @@ fn placement_notices_belong_to_the_service() {
     ] {
         let mut cloud = Cloud::healthy();
         let mut row = process("lightningstor", "a");
-        row.warnings =
-            vec![Warning { check: kind.into(), problem: "p".into(), fix: "f".into(), action: None }];
+        row.warnings = vec![notice_of(kind, &[])];
         cloud.processes.push(row);
         assert_eq!(cloud.summary(), format!("{severity} {kind}/lightningstor"));
     }
+}
+
+#[test]
+fn fault_between_nodes_is_listed_once_at_the_likely_end() {
+    let mut cloud = Cloud::healthy();
+    cloud.report_paths("packet-loss", [&["c"], &["c"], &["a", "b"]]);
+    assert_eq!(cloud.summary(), "error packet-loss/prismnet/c");
+
+    let mut cloud = Cloud::healthy();
+    cloud.report_paths("link", [&["b"], &["a"], &[]]);
+    assert_eq!(cloud.summary(), "error link/prismnet/a");
+}
+
+#[test]
+fn silent_node_is_a_cut_only_if_another_reaches_it() {
+    let mut cloud = Cloud::healthy();
+    cloud.report_paths("link", [&["b"], &[], &[]]);
+    assert_eq!(cloud.summary(), "", "it has just returned");
+
+    cloud.power_off("b");
+    assert_eq!(cloud.notified(), ["node/b"]);
+
+    cloud.resources.cuts.push(Cut { node: "a".to_owned(), peer: "b".to_owned() });
+    assert_eq!(cloud.summary(), "error link/prismnet/a, error quorum/cloud");
+    assert_eq!(cloud.notified(), ["link/prismnet/a"]);
+}
+
+#[test]
+fn node_that_would_not_start_is_one_problem() {
+    let mut cloud = Cloud::healthy();
+    for row in cloud.processes.iter_mut().filter(|row| row.node.as_deref() == Some("a")) {
+        row.warnings.push(notice_of(RESTART, &[]));
+    }
+    assert_eq!(cloud.summary(), "error restart/a");
+
+    cloud.facts("a").clock_offset_ms = [0; 2];
+    assert_eq!(cloud.summary(), "error clock/a");
 }

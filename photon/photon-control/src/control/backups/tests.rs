@@ -140,6 +140,24 @@ fn unstarted_or_stuck_backup_is_overdue() {
 }
 
 #[test]
+fn backup_inside_the_cloud_does_not_count_until_one_is_outside() {
+    let mut state = State::default();
+    let mut inside = finish("first", "");
+    inside.result.iter_mut().for_each(|result| result.hazard = "the same drive".to_owned());
+    state.begin_run(&first_run(60), "n1", NOW_MS).unwrap();
+    state.update_run(&inside, NOW_MS).unwrap();
+    assert_eq!(state.last_success_unix_ms, 0);
+
+    state.begin_run(&run("second"), "n1", NOW_MS).unwrap();
+    state.update_run(&finish("second", "the disk is full"), NOW_MS).unwrap();
+    assert!(state.hazard().unwrap().ends_with("the same drive"));
+
+    state.begin_run(&run("third"), "n1", NOW_MS).unwrap();
+    state.update_run(&finish("third", ""), NOW_MS).unwrap();
+    assert_eq!((state.hazard(), state.last_success_unix_ms), (None, NOW_MS));
+}
+
+#[test]
 fn failed_new_settings_leave_the_schedule_unchanged() {
     let mut state = Fixture::new(NOW_MS).state;
     let before = state.schedules.clone();

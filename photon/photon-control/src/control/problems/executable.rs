@@ -1,6 +1,6 @@
 //! Reports that this node still runs a program that has been replaced on disk, as by a package upgrade.
 
-use std::{fs, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use photon_runtime::{Condition, next_tick};
 
@@ -11,7 +11,8 @@ pub(crate) async fn report(notice: Condition) {
     loop {
         let link = fs::read_link("/proc/self/exe").unwrap_or_default();
         // See proc_pid_exe(5).
-        match link.to_string_lossy().strip_suffix(" (deleted)") {
+        // A program that is gone for good is the problem `restart`.
+        match link.to_string_lossy().strip_suffix(" (deleted)").filter(|path| Path::new(path).exists()) {
             Some(path) => notice.warn(
                 format!("{path} was replaced, but the node still runs the old program"),
                 "on that node: photon up --install; without systemd: photon down --keep-guests && photon up",

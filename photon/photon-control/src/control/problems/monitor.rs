@@ -14,7 +14,10 @@ use std::{
 
 use futures::future::join_all;
 use metadata_store::MetadataStore;
-use photon_cluster::{node_loss::Predictor, problems::resources::Resources};
+use photon_cluster::{
+    node_loss::Predictor,
+    problems::{rehearsals, resources::Resources},
+};
 use photon_join_proto::cloud::Problem;
 use photon_records::{steady_clock, unix_ms};
 use photon_runtime::{
@@ -88,6 +91,8 @@ pub(crate) struct Monitor {
     refresh: Arc<Notify>,
     /// Makes the next evaluation check the resources too.
     needs_resources: Arc<AtomicBool>,
+    /// Makes it predict the loss of each node too.
+    needs_predictions: Arc<AtomicBool>,
 }
 
 struct Evaluator {
@@ -102,6 +107,7 @@ struct Evaluator {
     in_maintenance: BTreeSet<String>,
     resources: ResourcePoller,
     needs_resources: Arc<AtomicBool>,
+    needs_predictions: Arc<AtomicBool>,
     reports: watch::Sender<Latest>,
     rounds: watch::Sender<Option<Arc<Round>>>,
     state: watch::Sender<Vec<u8>>,
@@ -125,6 +131,7 @@ impl Monitor {
             in_maintenance: BTreeSet::new(),
             resources: ResourcePoller::default(),
             needs_resources: Arc::default(),
+            needs_predictions: Arc::default(),
             reports: watch::Sender::default(),
             rounds: watch::Sender::default(),
             state: watch::Sender::default(),
@@ -134,6 +141,7 @@ impl Monitor {
             rounds: evaluator.rounds.subscribe(),
             refresh: Arc::default(),
             needs_resources: Arc::clone(&evaluator.needs_resources),
+            needs_predictions: Arc::clone(&evaluator.needs_predictions),
         };
         let metrics = Box::new(ProblemMetrics(monitor.reports.clone()));
         context.metrics.register(|registry| registry.register_collector(metrics));
@@ -148,6 +156,14 @@ impl Monitor {
 
     pub(crate) fn rounds(&self) -> watch::Receiver<Option<Arc<Round>>> {
         self.rounds.clone()
+    }
+
+    /// Makes all nodes rehearse, so that the next evaluation has fresh results.
+    pub(crate) async fn rehearse(&self) -> Result<(), Status> {
+        let report = self.report(false).await?;
+        rehearsals::run(&report.prober, &report.processes).await;
+        self.needs_predictions.store(true, Ordering::SeqCst);
+        Ok(())
     }
 
     /// Like [`Self::report`], but `refresh` checks the resources again too.
@@ -222,6 +238,9 @@ impl Evaluator {
         if self.needs_resources.swap(false, Ordering::SeqCst) {
             self.resources.expire();
         }
+        if self.needs_predictions.swap(false, Ordering::SeqCst) {
+            self.resources.expire_predictions();
+        }
         let (processes, nodes, records, silences, is_first) = tokio::join!(
             processes::probe_cloud(prober, true),
             prober.inspect_nodes(),
@@ -237,7 +256,9 @@ impl Evaluator {
             let absences = records.problems.iter().filter(|problem| problem.kind == "maintenance");
             self.in_maintenance = absences.map(|problem| problem.subject.clone()).collect();
         }
-        let resources = Box::pin(self.resources.poll(prober, &processes, &self.node)).await;
+        self.resources.set_backup_hazard(self.backups.evidence().and_then(|backups| backups.hazard));
+        let resources =
+            Box::pin(self.resources.poll(prober, &processes, &self.node, &self.in_maintenance)).await;
         let evidence = Evidence {
             resources: &resources,
             processes: &processes,
@@ -251,7 +272,11 @@ impl Evaluator {
             self.state.send_replace(self.tracker.save());
         }
         let is_starting = self.tracker.is_starting();
-        let is_sender = is_first && !is_starting;
+        let is_earlier_voter = |name: &String| {
+            *name < self.node && prober.roster.iter().any(|node| node.voter && node.name == *name)
+        };
+        let is_sender =
+            is_first && !is_starting && !resources.cuts.iter().any(|cut| is_earlier_voter(&cut.peer));
         let report = Report {
             is_starting,
             problems: self.tracker.current(),

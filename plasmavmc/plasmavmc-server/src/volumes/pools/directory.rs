@@ -34,6 +34,7 @@ const LOST_VOLUMES_MAX: usize = 2_000;
 pub(super) struct Usage {
     pub(super) free_bytes: u64,
     pub(super) size_bytes: u64,
+    pub(super) lacks_inodes: bool,
     /// The space that each of this node's files uses, by name.
     pub(super) file_bytes: BTreeMap<String, u64>,
     /// The volumes whose symlinks lead to no file.
@@ -179,7 +180,8 @@ impl PoolDirectory {
             lost.retain(|id, name| linked.get(id) == Some(name));
         }
         let lost_volumes = lost.into_keys().take(LOST_VOLUMES_MAX).collect();
-        Ok(Usage { file_bytes, lost_volumes, ..Usage::of_file_system(&self.path)? })
+        let lacks_inodes = photon_runtime::config::lacks_inodes(&self.path);
+        Ok(Usage { lacks_inodes, file_bytes, lost_volumes, ..Usage::of_file_system(&self.path)? })
     }
 }
 

@@ -42,7 +42,7 @@ eventually prints n3 as laptop status
 as laptop doctor
 node=$(photon -o json vm list | jq -r '.[0].machine')
 block "$node" 'ip saddr 192.168.1.10 udp dport 4789'
-refused 'gets no VXLAN from node-1' as laptop doctor
+eventually refused 'packets do not pass between this node and' as laptop doctor
 at "$node" nft delete table inet test
 
 stop n1 KILL

@@ -66,13 +66,32 @@ expect_end() {
     eventually disappears
 }
 
-# round NAME
+is_in_status() { prints "$severity: $subject: " eval "on $observer status 2>&1 || true"; }
+is_not_in_status() { ! is_in_status; }
+beginnings() { jq -r 'select(.event == "began") | "\(.kind) \(.subject)"' webhook.jsonl; }
+
+# Causes the current row by itself. Without a request for rehearsals, it is listed and ends within a minute, and
+# sends one message.
+run_alone() {
+    local before
+    before=$(beginnings | wc -l)
+    cause
+    WITHIN=60 eventually is_in_status
+    expect_beginning
+    remedy
+    WITHIN=60 eventually is_not_in_status
+    expect_end
+    diff <(echo "$kind $subject") <(beginnings | tail -n "+$((before + 1))") >&2
+}
+
+# round NAME: with ALONE=true, its rows take turns.
 round() {
-    local rows step row kind subject severity cause remedy
+    local rows step row kind subject severity cause remedy steps=(cause expect_beginning remedy expect_end)
     mapfile -t rows < <(table | grep "^$1|")
+    [[ -z ${ALONE:-} ]] || steps=(run_alone)
     echo '[]' > doctor.json
     : > delays
-    for step in cause expect_beginning remedy expect_end; do
+    for step in "${steps[@]}"; do
         for row in "${rows[@]}"; do
             IFS='|' read -r _ kind subject severity cause remedy <<< "$row"
             echo "$SECONDS s: $step $kind" >&2
@@ -111,3 +130,18 @@ block() {
     at "$1" nft "add rule inet fault drops $3 ${4:-drop}"
 }
 unblock() { at "$1" nft delete table inet fault; }
+
+# Waits until three voters have no problem but those of a test cloud, which are silenced.
+settle() {
+    local kind
+    eventually disks_are_settled 3
+    eventually doctor_says 'all(.check | IN("accelerator", "backup", "encryption"))'
+    for kind in $(jq -r 'map(.check) | unique[]' doctor.json); do
+        jq -r --arg kind "$kind" '.[] | select(.check == $kind).subject' doctor.json |
+            while read -r subject; do photon silence create "$kind" "$subject"; done
+    done
+    eventually doctor_says 'length == 0'
+}
+
+# in_mounts NODE COMMAND...: in the mount namespace of another node than n1.
+in_mounts() { nsenter --target "${pids[$1]}" --mount --wd="$PWD" "${@:2}"; }

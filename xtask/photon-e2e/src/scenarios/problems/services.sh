@@ -5,9 +5,18 @@
 
 # schedule TARGET SCOPE
 schedule() {
-    photon backup target add "$1" "$1" --passphrase-file passphrase --data n1
+    photon backup target add "$1" "drive/$1" --passphrase-file passphrase --data n1
     # The command fails if its first backup is incomplete.
     photon backup schedule "$1" --every 15s --only "$2" --data n1 || [[ $2 != metadata ]]
+}
+# A load balancer gives the cloud's S3 another address.
+back_up_into_own_s3() {
+    photon storage bucket create vault
+    photon lb create front --listen 9443 --protocol tcp --member 192.168.1.10:9000
+    photon backup target add own s3://vault/cloud --endpoint https://192.168.1.10:9443 --ca n1/pki/ca.crt \
+        --access-key "$(jq -r .access_key key.json)" --secret-key-file secret --passphrase-file passphrase --data n1
+    photon backup schedule own --only metadata --data n1
+    eventually doctor_says 'any(.check == "backup" and (.found | contains("own S3")))'
 }
 # hide_files TARGET DIR
 hide_files() {
