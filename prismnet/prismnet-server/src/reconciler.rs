@@ -147,9 +147,7 @@ pub(crate) fn start(
         services::start(service_namespace, service_context, node, instances, editor, context)?;
     }
     let archive = FlowLog::new(config.data_dir.join(FLOWS_DIR));
-    let help = "Lost flow records";
-    let lost_records = archive.lost().clone();
-    context.metrics.register(|registry| registry.register("lost_flow_records", help, lost_records));
+    register_lost_records(&archive, context);
     let recorder = Recorder::new(archive.clone(), guests.subscribe(), plans.clone());
     let uplinks = context.health.condition("uplinks");
     uplinks.ok();
@@ -187,6 +185,11 @@ pub(crate) fn start(
         plans,
         progress,
     })
+}
+
+fn register_lost_records(archive: &FlowLog, context: &Context) {
+    let counter = archive.lost().clone();
+    context.metrics.register(|registry| registry.register("lost_flow_records", "Lost flow records", counter));
 }
 
 fn spawn_until_draining(

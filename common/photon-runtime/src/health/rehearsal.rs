@@ -131,6 +131,7 @@ mod tests {
         let runs = Arc::<AtomicU32>::default();
         let counter = Arc::clone(&runs);
         let mut rehearsal = health.rehearsal();
+        #[expect(clippy::disallowed_methods, reason = "the task ends with the test's runtime")]
         tokio::spawn(async move {
             loop {
                 rehearsal.next(Duration::from_secs(86_400)).await;

@@ -63,10 +63,12 @@ async fn is_own_object(admin: &Admin, s3: &S3, bucket: &str, key: &str) -> Resul
         }
         request.page_token = page.next_page_token;
     };
-    let mut request = GetSiteObjectRequest::default();
-    request.project_id = project_id;
-    bucket.clone_into(&mut request.bucket);
-    key.clone_into(&mut request.key);
+    let request = GetSiteObjectRequest {
+        project_id,
+        bucket: bucket.to_owned(),
+        key: key.to_owned(),
+        ..Default::default()
+    };
     let object =
         SiteObjectsClient::new(own.channel()).get_site_object(own.request(request)).await?.into_inner();
     let (headers, _) = s3.head(ObjectRef::new(bucket, key)).await?;

@@ -1,6 +1,9 @@
 //! Lists each fault between nodes once, although the nodes at both ends report it, and in place of its symptoms.
 
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use super::{Evidence, PROBES};
 use crate::problems::{
@@ -12,9 +15,10 @@ use crate::problems::{
 };
 
 const LINK: &str = "link";
+const REPLICA_PORTS: &str = "replica-ports";
 /// The kinds of faults that disturb all traffic between two nodes.
 const GENERAL_KINDS: [&str; 3] = [LINK, "large-packets", "packet-loss"];
-const PORT_KINDS: [&str; 2] = ["overlay", "replica-ports"];
+const PORT_KINDS: [&str; 2] = ["overlay", REPLICA_PORTS];
 /// The kinds of problems that such a fault brings about.
 const CONSEQUENCES: [&str; 8] =
     ["disk", "disk-away", "failover", "objects-degraded", "process", "public-port", "quorum", "skipped"];
@@ -33,6 +37,9 @@ pub(super) fn attribute(evidence: &Evidence<'_>, findings: &mut Findings) {
             evidence.processes.iter().filter_map(|row| report(evidence, row, kind)).collect();
         // The node with the most bad paths is the likeliest to have the fault.
         reports.sort_by_key(|report| (Reverse(report.peers.len()), report.node));
+        if kind == REPLICA_PORTS {
+            list_at_receivers(&mut reports, findings);
+        }
         let mut listed = BTreeSet::new();
         for Report { id, node, peers } in reports {
             if peers.iter().all(|peer| listed.contains(peer)) {
@@ -59,6 +66,24 @@ pub(super) fn attribute(evidence: &Evidence<'_>, findings: &mut Findings) {
     }
     if !disturbed.is_empty() {
         hide_symptoms(&disturbed, evidence.processes, findings);
+    }
+}
+
+/// Only the connecting node notices a closed port. If it misses just one peer, that peer's firewall is the cause.
+fn list_at_receivers(reports: &mut Vec<Report<'_>>, findings: &mut Findings) {
+    let mut receivers = BTreeMap::<&str, (Vec<&str>, String)>::new();
+    for report in reports.extract_if(.., |report| report.peers.len() == 1) {
+        if let Some(problem) = findings.hide(&report.id) {
+            let (senders, _) = receivers.entry(report.peers[0]).or_insert_with(|| (Vec::new(), problem.fix));
+            senders.push(report.node);
+        }
+    }
+    for (receiver, (senders, fix)) in receivers {
+        let message = format!(
+            "its ephemeral TCP ports are closed to {}, so moves and replicas cannot connect",
+            senders.join(", ")
+        );
+        findings.add(PROBES, [error(REPLICA_PORTS, &format!("prismnet/{receiver}"), message, &fix)]);
     }
 }
 

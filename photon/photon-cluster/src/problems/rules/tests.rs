@@ -323,6 +323,10 @@ fn fault_between_nodes_is_listed_once_at_the_likely_end() {
     let mut cloud = Cloud::healthy();
     cloud.report_paths("link", [&["b"], &["a"], &[]]);
     assert_eq!(cloud.summary(), "error link/prismnet/a");
+
+    let mut cloud = Cloud::healthy();
+    cloud.report_paths("replica-ports", [&["c"], &["c"], &[]]);
+    assert_eq!(cloud.summary(), "error replica-ports/prismnet/c");
 }
 
 #[test]

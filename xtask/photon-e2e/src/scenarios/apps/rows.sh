@@ -145,7 +145,7 @@ photon diff shop.toml
 refused 'ends the chance to undo' photon app undo shop --yes
 
 echo '== Secrets' >&2
-photon audit > audit.log
+photon audit --all > audit.log
 inside shop 'cat /var/lib/cloud/instance/user-data.txt /var/log/cloud-init*; journalctl --no-pager' > guest.log
 photon vm logs shop >> guest.log
 prints 'with (secret)' cat printed.log

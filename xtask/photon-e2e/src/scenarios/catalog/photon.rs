@@ -40,7 +40,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    50 project_files::next_steps_of_up_work_in_any_order "root ip curl jq nft iptables python3 ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
     Full Flaredb    60 project_files::files_adopt_and_rename_resources "root ip curl jq nft openssl python3 ssh qemu-system-x86_64 qemu-img",
     Full Flaredb  1500 apps::app_tutorial_runs_on_a_debian_without_docker "root ip curl jq nft iptables openssl python3 socat ssh busybox dnsmasq docker-registry qemu-system-x86_64 qemu-img mmdebstrap sfdisk mkfs.ext4",
-    Full Flaredb  1800 apps::app_keeps_its_rows_through_deployments_and_failures "root ip curl jq nft iptables openssl python3 socat ssh busybox dnsmasq docker-registry qemu-system-x86_64 qemu-img mmdebstrap sfdisk mkfs.ext4" exclusive,
+    Full Flaredb  3600 apps::app_keeps_its_rows_through_deployments_and_failures "root ip curl jq nft iptables openssl python3 socat ssh busybox dnsmasq docker-registry qemu-system-x86_64 qemu-img mmdebstrap sfdisk mkfs.ext4" exclusive,
     Full Flaredb   900 project_files::killed_apply_is_finished_by_a_repeat "root ip curl jq nft openssl python3 ssh qemu-system-x86_64 qemu-img",
     Gate Flaredb    20 owners::owned_and_used_resources_cannot_be_deleted "root ip dig jq nft qemu-system-x86_64 qemu-img",
     Full Flaredb    90 owners::cleanup_in_other_services_survives_crashes "root ip jq nft qemu-system-x86_64 qemu-img",

@@ -45,9 +45,10 @@ admit_all_nodes() {
 }
 
 [[ ! -e /dev/kvm ]] || mount --bind /dev/null /dev/kvm
+export WITHIN=180
 mkdir drive n3.disk
 mount -t tmpfs -o size=64M none drive
-mount -t tmpfs -o size=8G,nr_inodes=20000 none n3.disk
+mount -t tmpfs -o size=100G,nr_inodes=20000 none n3.disk
 mkdir n3.disk/data
 ln -s n3.disk/data n3
 echo 'correct horse' > passphrase

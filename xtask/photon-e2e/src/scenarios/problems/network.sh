@@ -7,8 +7,8 @@ start_resolver() {
     nsenter --net=/run/netns/pc dnsmasq --keep-in-foreground --conf-file=/dev/null --pid-file= --no-resolv --no-hosts --local=/#/ &
     resolver=$!
 }
-# cut NODE ADDRESS
-cut() {
+# cut_off NODE ADDRESS
+cut_off() {
     block "$1" input "ip saddr $2"
     at "$1" nft "add chain inet fault out { type filter hook output priority 0; }; add rule inet fault out ip daddr $2 drop"
 }

@@ -68,7 +68,11 @@ expect_end() {
 
 is_in_status() { prints "$severity: $subject: " eval "on $observer status 2>&1 || true"; }
 is_not_in_status() { ! is_in_status; }
-beginnings() { jq -r 'select(.event == "began") | "\(.kind) \(.subject)"' webhook.jsonl; }
+# Omits repeated deliveries, and the problems of any test cloud.
+beginnings() {
+    jq -r 'select(.event == "began" and (.kind | IN("accelerator", "backup", "encryption") | not)) | "\(.id) \(.kind) \(.subject)"' \
+        webhook.jsonl | awk '!seen[$1]++' | cut -d' ' -f2-
+}
 
 # Causes the current row by itself. Without a request for rehearsals, it is listed and ends within a minute, and
 # sends one message.
