@@ -1,7 +1,7 @@
 #!/bin/bash
 # An administrator breaks a host by accident, in one way after another. `photon doctor` names each cause, and is
 # content once it is undone.
-# shellcheck source=/dev/null disable=SC2016 # `accident` evaluates its arguments.
+# shellcheck source=/dev/null disable=SC2016,SC2034 # `accident` evaluates its arguments.
 . "$(dirname "$0")/rounds.sh"
 
 names() { doctor_says "any(.check == \"$1\" and (.found | contains(\"$2\")))"; }
