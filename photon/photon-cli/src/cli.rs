@@ -5,15 +5,17 @@ use std::{path::PathBuf, time::Duration};
 use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand};
 use photon_runtime::operator::{Shell, completions, manual};
-use photon_up::{Options, Servers, UnitEvent};
+use photon_up::{Options, Servers, UnitEvent, host::HostCommand};
 
 use crate::{
     app, audit, cluster, console, context,
     convention::{self, duration},
-    db, dns, doctor, image, lb, login, migrate, net, node, notify,
+    db, dns, doctor,
+    hosts::cloud::Cloud,
+    image, lb, login, migrate, net, node, notify,
     outcome::report,
     output::Output,
-    pki, project, project_file, secret, silence, status, storage, token, user, vm, why,
+    pki, project, project_file, secret, silence, status, storage, token, upgrade, user, vm, why,
 };
 
 const EXAMPLES: &str = "Examples:
@@ -127,6 +129,8 @@ const TOKEN_EXAMPLES: &str = "Examples:
   photon token revoke ci";
 
 const NODE_EXAMPLES: &str = "Examples:
+  photon node add root@10.0.0.2 root@10.0.0.3 --package photon.deb
+  photon node replace m2 root@10.0.0.4 --package photon.deb
   photon node list
   photon node list --service vm
   photon node top
@@ -136,7 +140,7 @@ const NODE_EXAMPLES: &str = "Examples:
   photon node remove m2
   photon node promote m4
 
-`photon token create --join --voter` prints the command that adds a node.";
+For a host without SSH, `photon token create --join --voter` prints the command that adds it.";
 
 const STORAGE_EXAMPLES: &str = "Examples:
   photon storage key create --comment backups
@@ -266,6 +270,9 @@ enum Command {
     /// Manage nodes: their state, usage, maintenance and removal.
     #[command(subcommand, after_help = NODE_EXAMPLES)]
     Node(node::Command),
+    /// Install a package on all nodes, one at a time, through SSH.
+    #[command(after_help = upgrade::EXAMPLES)]
+    Upgrade(upgrade::Upgrade),
     /// Send a webhook or mail when a problem begins and ends.
     #[command(subcommand, after_help = notify::EXAMPLES)]
     Notify(notify::Command),
@@ -318,6 +325,9 @@ enum Command {
     /// Run a systemd hook for a unit installed by `photon up --install`.
     #[command(hide = true)]
     Unit(UnitEvent),
+    /// Do this host's part of adding, replacing or upgrading a node.
+    #[command(hide = true)]
+    Host(HostCommand),
 }
 
 impl Command {
@@ -433,6 +443,11 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         Command::Completions { shell } => Ok(completions(shell, convention::documented_command())?),
         Command::Man { folder: dir } => Ok(manual(&dir, convention::documented_command())?),
         Command::Unit(event) => event.run(),
+        Command::Host(command) => command.run(servers),
+        Command::Upgrade(args) => {
+            let cloud = Cloud { context: context::load(cli.context.as_deref())?, timeout_s: cli.timeout_s };
+            block_on(upgrade::run(args, cloud))
+        }
     }
 }
 

@@ -384,7 +384,7 @@ pub(crate) async fn refresh(context_name: Option<&str>) -> Result<()> {
     write_roster(&context, response.into_inner().nodes)
 }
 
-fn write_roster(context: &Context, nodes: Vec<Node>) -> Result<()> {
+pub(crate) fn write_roster(context: &Context, nodes: Vec<Node>) -> Result<()> {
     ensure!(!nodes.is_empty(), "the cloud lists no nodes at the moment");
     let to_entry = |Node { name, address, voter, .. }| {
         Ok(RosterNode { name, address: address.parse()?, voter, keys: [].into() })

@@ -1,9 +1,11 @@
 //! `photon node`: manages the nodes of the cloud.
 
+mod add;
 mod check;
 mod list;
 mod old_addresses;
 mod operation;
+mod replace;
 mod service;
 
 use std::{
@@ -16,9 +18,11 @@ use clap::Subcommand;
 use photon_client::operations::nodes::{Operation, not_found};
 use photon_runtime::operator::{NonInteractive, confirm};
 
+pub(crate) use self::list::{absent_node_numbers, list_nodes};
 use self::service::{Service, Services};
 use crate::{
     context,
+    hosts::cloud::Cloud,
     output::Output,
     route::Route,
     vm::node::{ComputeCommand, NodeCommand},
@@ -42,6 +46,10 @@ pub(crate) enum OnlineCommand {
         #[arg(long, value_enum)]
         service: Option<Service>,
     },
+    /// Install PhotonCloud on hosts through SSH, and join them to the cloud.
+    Add(add::Add),
+    /// Give the place of a dead or a retiring node to a new host, through SSH.
+    Replace(replace::Replace),
     /// Say what happens without these nodes. Exits with 0 only if nothing is unavailable, lost or unknown.
     Check {
         /// Names or numbers of nodes that fail together.
@@ -112,6 +120,10 @@ pub(crate) async fn run(
         OnlineCommand::Remove { node, service: Some(service), yes } => {
             return services.remove(service, node, yes).await;
         }
+        OnlineCommand::Add(args) => return Box::pin(add::run(args, &Cloud { context, timeout_s })).await,
+        OnlineCommand::Replace(args) => {
+            return Box::pin(replace::run(args, &Cloud { context, timeout_s })).await;
+        }
         OnlineCommand::List { service: None } => return list::run(&context, output, timeout_s).await,
         OnlineCommand::Check { nodes } => return check::run(context, &nodes, output, timeout_s).await,
         OnlineCommand::OldAddresses { moves } => {
@@ -121,7 +133,7 @@ pub(crate) async fn run(
         OnlineCommand::Drain { node, cancel, .. } => (node, Operation::Drain { cancel }),
         OnlineCommand::Promote { node } => (node, Operation::Promote),
         OnlineCommand::Remove { node, service: None, yes } => {
-            let nodes = list::list_nodes(&Route::select(context.clone(), timeout_s).await?).await?;
+            let nodes = list_nodes(&Route::select(context.clone(), timeout_s).await?).await?;
             let found =
                 nodes.into_iter().find(|other| other.name == node || other.number.to_string() == node);
             let name = found.ok_or_else(|| not_found(&node))?.name;

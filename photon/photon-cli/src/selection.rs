@@ -34,6 +34,7 @@ const CLOUD_WIDE: &[&str] = &[
     "dns domain grant",
     "doctor",
     "down",
+    "host",
     "login",
     "logout",
     "logs",
@@ -61,6 +62,7 @@ const CLOUD_WIDE: &[&str] = &[
     "uninstall",
     "unit",
     "up",
+    "upgrade",
     "user",
 ];
 /// Cloud-wide commands that were released with `--project`, and so still accept it.

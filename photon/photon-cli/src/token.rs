@@ -2,7 +2,7 @@
 //!
 //! A token is printed only once, at creation, because the cloud stores only its hash.
 
-mod join;
+pub(crate) mod join;
 
 use std::{collections::HashMap, time::Duration};
 

@@ -47,6 +47,10 @@ impl ConfigWriter {
         Self { base_dir: data_dir.join("written"), owns_config_dir: config_dir.starts_with(data_dir) }
     }
 
+    pub(crate) fn base_dir(&self) -> &Path {
+        &self.base_dir
+    }
+
     /// Writes a generated file, preserving edited settings. Returns false if the file has edits. Fails if
     /// `photon up` did not create the existing file.
     pub(crate) fn put(&self, file: &Path, text: &str, mode: u32) -> Result<bool> {

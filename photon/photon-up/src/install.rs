@@ -64,8 +64,32 @@ pub(crate) fn run(
     let _acceptance = Acceptance::new(&deployment.layout, options.accept_database)?;
     let startable = databases::startable_processes(&deployment.layout)?;
     create_service_user()?;
+    set_ownership(&deployment.layout, &deployment.layout.processes())?;
+    write_units(paths, &deployment)?;
+    let (initial, deferred) = startable.split_at(startable.len() - deployment.layout.hosts.len());
+    // systemd keeps restarting the units even if this wait fails.
+    let wait = ReadinessWait {
+        log_hint: "`journalctl -u` with this name shows its log",
+        waits_for_peers: false,
+        tolerates_failures: deployment.layout.has_run(),
+        needs_chainfire: databases::needs_chainfire(&deployment.layout),
+    };
+    if !start(initial, wait, || deployment.add_database(), signals)? {
+        return Ok(false);
+    }
+    deployment.prepare_plasmavmc()?;
+    if !start(deferred, wait, || Ok(()), signals)? {
+        return Ok(false);
+    }
+    enable_node(&deployment.layout)?;
+    let stop_hint = "`photon down` stops everything, and `photon logs` shows the logs.";
+    summary::show(&deployment, started.elapsed(), stop_hint)?;
+    Ok(true)
+}
+
+/// Writes the units that the node needs, and removes those that it needs no more.
+pub(crate) fn write_units(paths: &Paths, deployment: &Deployment) -> Result<()> {
     let processes = deployment.layout.processes();
-    set_ownership(&deployment.layout, &processes)?;
     for process in &processes {
         let text = units::process_unit(process, &deployment.layout, &deployment.binaries);
         write(&unit_file(&process.name), &text, PUBLIC_MODE)?;
@@ -90,32 +114,19 @@ pub(crate) fn run(
         is_store && !processes.iter().any(|process| **unit == format!("{}.service", process.name))
     };
     installed_units().iter().filter(is_obsolete).try_for_each(|unit| remove_unit(unit))?;
-    run_command("systemctl", &["daemon-reload"])?;
-    let (initial, deferred) = startable.split_at(startable.len() - deployment.layout.hosts.len());
-    // systemd keeps restarting the units even if this wait fails.
-    let wait = ReadinessWait {
-        log_hint: "`journalctl -u` with this name shows its log",
-        waits_for_peers: false,
-        tolerates_failures: deployment.layout.has_run(),
-        needs_chainfire: databases::needs_chainfire(&deployment.layout),
-    };
-    if !start(initial, wait, || deployment.add_database(), signals)? {
-        return Ok(false);
-    }
-    deployment.prepare_plasmavmc()?;
-    if !start(deferred, wait, || Ok(()), signals)? {
-        return Ok(false);
-    }
+    run_command("systemctl", &["daemon-reload"])
+}
+
+/// Makes the node start with its host, and starts the units that are not its processes.
+pub(crate) fn enable_node(layout: &Layout) -> Result<()> {
     run_command(
         "systemctl",
         &["enable", "--quiet", "--now", TARGET, GUESTS_UNIT, BACKUP_TIMER, MIGRATION_UNIT],
     )?;
-    if is_worker {
+    if layout.agent.is_some() {
         run_command("systemctl", &["enable", "--quiet", "--now", PROMOTION_UNIT])?;
     }
-    let stop_hint = "`photon down` stops everything, and `photon logs` shows the logs.";
-    summary::show(&deployment, started.elapsed(), stop_hint)?;
-    Ok(true)
+    Ok(())
 }
 
 /// Fails if systemd already manages the cloud in this data directory.
@@ -213,7 +224,7 @@ fn create_service_user() -> Result<()> {
 }
 
 /// Sets ownership so that each process can write its data and read its credentials.
-fn set_ownership(layout: &Layout, processes: &[Process]) -> Result<()> {
+pub(crate) fn set_ownership(layout: &Layout, processes: &[Process]) -> Result<()> {
     let user = User::from_name(USER)?.with_context(|| format!("there is no user {USER}"))?;
     let pki = layout.pki();
     for dir in [&layout.folder, &layout.folder.join("bin"), &layout.config_folder] {

@@ -78,7 +78,11 @@ pub(crate) fn join(paths: &Paths, token: &JoinToken, options: &Options) -> Resul
 
 /// Returns the local address that this node would use to reach the cloud.
 fn detect_local_address(token: &JoinToken) -> Result<IpAddr> {
-    let cloud = token.addresses().first().context("the join token names no address")?;
+    local_address_towards(*token.addresses().first().context("the join token names no address")?)
+}
+
+/// Returns the source address of packets to `cloud`.
+pub(crate) fn local_address_towards(cloud: SocketAddr) -> Result<IpAddr> {
     let wildcard: IpAddr =
         if cloud.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     // Connecting a UDP socket sends nothing, but makes the kernel select a route and source address.

@@ -20,6 +20,7 @@ mod deprecated;
 pub mod exits;
 mod files;
 mod guests;
+pub mod host;
 mod install;
 mod joining;
 pub mod layout;

@@ -159,6 +159,11 @@ pub(crate) fn needs_root(service: &str) -> bool {
     matches!(service, "plasmavmc" | "photon-join")
 }
 
+/// Whether `systemctl reload` hands a service over to the installed program.
+pub(crate) fn takes_over(service: &str) -> bool {
+    service_profile(service).2.contains(&TAKEOVER)
+}
+
 /// The parameters of a service unit.
 struct Unit<'a> {
     service: &'a str,

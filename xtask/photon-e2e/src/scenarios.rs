@@ -66,6 +66,7 @@ pub(crate) mod scripts;
 mod secrets;
 mod selection;
 mod signatures;
+mod ssh;
 pub(crate) mod suites;
 mod syscalls;
 mod systems;

@@ -78,9 +78,13 @@ pub fn write(photon: &Path, sources: &Path, version: &str, dir: &Path) -> Result
         fs::remove_dir_all(dir)?;
     }
     fs::create_dir_all(dir)?;
-    let tree = tree(photon, sources, dir)?;
+    let mut tree = tree(photon, sources, dir)?;
+    let control = control::generate(photon, &tree, version)?;
+    let package = archive::package(&tree, &control, version, dir)?;
+    // From these, `photon upgrade` makes the Debian package for the nodes that have it.
+    let control_files = control.tree().into_iter();
+    tree.extend(control_files.map(|(name, entry)| (format!("share/{PHOTON}/debian/{name}"), entry)));
     let tarball = archive::tarball(&tree, version, dir)?;
-    let package = archive::package(&tree, &control::generate(photon, &tree, version)?, version, dir)?;
     fs::write(dir.join(CHECKSUMS), checksum_line(&package)? + &checksum_line(&tarball)?)?;
     Ok(Artifacts { package, tarball })
 }

@@ -8,7 +8,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 7] = [
     ("Project file", &["diff", "apply", "export", "app"]),
     ("Access", &["project", "user", "role", "token", "session", "oidc", "audit"]),
     ("Monitoring", &["status", "doctor", "why", "silence", "logs", "notify", "cluster"]),
-    ("Maintenance", &["node", "backup", "restore", "secret", "pki", "migrate"]),
+    ("Maintenance", &["node", "upgrade", "backup", "restore", "secret", "pki", "migrate"]),
     ("Shell", &["completions", "man"]),
 ];
 

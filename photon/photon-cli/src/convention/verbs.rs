@@ -10,7 +10,7 @@ const CHANGING: &str = "acls add adopt all allow apply assign attach block captu
     logout maintenance minio move name open pack passphrase pause plug private promote prune public put \
     rebuild recover rename replace require reset-password resize restart restore resume rollback rollover run \
     schedule scheme screen sealing-key set ssh start stop test token unassign unblock uncordon undo unplug up \
-    update uplink use verify versioning";
+    update upgrade uplink use verify versioning";
 
 /// The effect of a command on the cloud.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -72,7 +72,7 @@ pub(super) async fn preview_removal(context: Context, node: &str, timeout_s: u64
     }
 }
 
-async fn fetch(context: Context, request: CheckNodesRequest, timeout_s: u64) -> Result<NodeCheck> {
+pub(super) async fn fetch(context: Context, request: CheckNodesRequest, timeout_s: u64) -> Result<NodeCheck> {
     let voter = Voter::connect(context, timeout_s + CHECK_TIME_S)?;
     let mut client =
         NodeChecksClient::new(voter.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX);

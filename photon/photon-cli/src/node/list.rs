@@ -69,7 +69,7 @@ pub(super) async fn run(context: &Context, output: Output, timeout_s: u64) -> Re
     // Only operators may read these two.
     let absent = absent_node_numbers(&route).await.unwrap_or_default();
     let cordoned = cordoned_node_names(context, timeout_s).await.unwrap_or_default();
-    let row = |(Node { number, name, address, voter, may_vote, joined_unix_ms }, is_up)| {
+    let row = |(Node { number, name, address, voter, may_vote, joined_unix_ms, .. }, is_up)| {
         let in_maintenance = absent.contains(&number);
         let status = match is_up {
             Some(true) if in_maintenance || cordoned.contains(&name) => "maintenance",
@@ -102,7 +102,7 @@ async fn responding_node_names(context: &Context, timeout_s: u64) -> Result<BTre
     Ok(responding.map(|process| process.node).collect())
 }
 
-async fn absent_node_numbers(route: &Route) -> Result<Vec<u64>> {
+pub(crate) async fn absent_node_numbers(route: &Route) -> Result<Vec<u64>> {
     match route {
         Route::Api(voter) => {
             let mut client = NodeOperationsClient::new(voter.channel.clone());
@@ -115,7 +115,7 @@ async fn absent_node_numbers(route: &Route) -> Result<Vec<u64>> {
     }
 }
 
-pub(super) async fn list_nodes(route: &Route) -> Result<Vec<Node>> {
+pub(crate) async fn list_nodes(route: &Route) -> Result<Vec<Node>> {
     match route {
         Route::Api(voter) => {
             let mut client = NodesClient::new(voter.channel.clone());

@@ -57,17 +57,7 @@ pub(super) async fn create(
     let JoinTokenOptions { voter, uses, minutes } = *options;
     let minutes = lifetime.map_or(Ok(minutes), whole_minutes)?;
     let request = CreateJoinTokenRequest { voter, uses, minutes };
-    let token: JoinToken = match route {
-        Route::Api(api) => {
-            let response =
-                TokensClient::new(api.channel.clone()).create_join_token(api.request(request)).await?;
-            response.into_inner().token.parse()?
-        }
-        Route::Direct(access) => {
-            tokens::create_join_token(&access.open_or_create().await?, &access.context.ca, request, None)
-                .await?
-        }
-    };
+    let token = create_token(request, route).await?;
     match output {
         Output::Table => line(&format!("photon up --join {}", token.expose()))?,
         Output::Json => {
@@ -83,6 +73,20 @@ pub(super) async fn create(
         );
     }
     Ok(())
+}
+
+pub(crate) async fn create_token(request: CreateJoinTokenRequest, route: &Route) -> Result<JoinToken> {
+    Ok(match route {
+        Route::Api(api) => {
+            let response =
+                TokensClient::new(api.channel.clone()).create_join_token(api.request(request)).await?;
+            response.into_inner().token.parse()?
+        }
+        Route::Direct(access) => {
+            tokens::create_join_token(&access.open_or_create().await?, &access.context.ca, request, None)
+                .await?
+        }
+    })
 }
 
 fn whole_minutes(lifetime: Duration) -> Result<u32, Misuse> {

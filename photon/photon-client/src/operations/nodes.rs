@@ -11,7 +11,7 @@ mod voters;
 use std::{net::IpAddr, time::Duration};
 
 use anyhow::Result;
-use photon_cluster::{Absences, cloud::Node};
+use photon_cluster::{Absences, cloud::Node, credentials::NODE_KEY};
 use photon_projects::{EditError, Editor, Machine};
 use tokio::{net::TcpStream, time::timeout};
 
@@ -89,6 +89,7 @@ pub fn to_proto(node: &Machine) -> Node {
         voter: node.voter,
         may_vote: node.may_vote,
         joined_unix_ms: node.joined_unix_ms,
+        key_sha256: node.keys.get(NODE_KEY).cloned().unwrap_or_default(),
     }
 }
 

@@ -142,6 +142,37 @@ impl ProcessRow {
         Some(&warning.problem)
     }
 
+    /// The release number that the process reports.
+    pub fn version(&self) -> &str {
+        &self.version
+    }
+
+    /// Its version and commit, as `photon --version` prints them, if it has answered.
+    pub fn build(&self) -> Option<String> {
+        let commit = self.commit.as_ref().map(|commit| format!(" ({commit})")).unwrap_or_default();
+        (self.has_answered() && self.version != "-").then(|| format!("{}{commit}", self.version))
+    }
+
+    /// The feature level that the process reports.
+    pub fn feature_level(&self) -> Option<u32> {
+        self.feature_level
+    }
+
+    /// How many log entries this member of FlareDB or ChainFire has applied.
+    pub fn applied(&self) -> Option<u64> {
+        self.applied
+    }
+
+    /// Whether this member of FlareDB or ChainFire leads its cluster.
+    pub fn is_leader(&self) -> bool {
+        self.role == "leader"
+    }
+
+    /// Whether this is a member of FlareDB or ChainFire that does not say that it is a learner.
+    pub fn has_vote(&self) -> bool {
+        self.is_store() && self.role != "learner"
+    }
+
     /// Whether the process answered, ready or not.
     pub fn has_answered(&self) -> bool {
         self.health != Health::NoAnswer

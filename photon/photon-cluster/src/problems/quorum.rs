@@ -87,12 +87,12 @@ pub(super) fn check(rows: &[ProcessRow], roster: &[RosterNode]) -> Vec<Problem> 
         }
         Some(_) if is_degraded => {
             fixes.extend([FixKind::AddVoter.fix(), FixKind::RemoveNode.fix()]);
-            "start the missing voter, or replace it: join a node with `photon token create --join --voter`, and then \
-             run: photon node remove NAME"
+            "start the missing voter, or replace it: photon node replace NAME HOST; without SSH, join a node with \
+             `photon token create --join --voter`, and then run: photon node remove NAME"
         }
         Some(0) if problems.is_empty() => {
             fixes.push(FixKind::AddVoter.fix());
-            "add voters: photon token create --join --voter"
+            "add voters: photon node add HOST; without SSH: photon token create --join --voter"
         }
         Some(0) => "wait until all voters have their votes",
         Some(_) => return problems,

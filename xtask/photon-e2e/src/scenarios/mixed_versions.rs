@@ -58,6 +58,6 @@ pub(super) fn install(dir: &Path, commit: &str, package: &str, profile: &str) ->
     let mut install = Command::new("cargo");
     install.args(["install", "--profile", profile, "--locked", "--root=.", "--rev", commit]);
     install.args(["--git", &format!("file://{checkout}"), package]);
-    install.env_remove("CARGO_TARGET_DIR").env("CARGO_PROFILE_DEV_DEBUG", "0");
+    install.env_remove("CARGO_TARGET_DIR").env("CARGO_PROFILE_DEV_DEBUG", "0").env("PHOTON_COMMIT", commit);
     run_in_dir(dir, &mut install).map(drop)
 }

@@ -27,7 +27,7 @@ if [ \"$1\" = configure ]; then
         [ ! -f $profile ] || apparmor_parser --replace --skip-read-cache $profile || true
     fi
     if find /proc/[0-9]*/exe -maxdepth 0 -lname '/usr/bin/photon* (deleted)' 2> /dev/null | grep -q .; then
-        echo 'PhotonCloud still runs the old program. Restart one node at a time: photon up --install'
+        echo 'PhotonCloud still runs the old program. Give this package to: photon upgrade FILE'
         echo 'For other setups, see /usr/share/doc/photon/docs/operations/upgrading.md.'
     fi
 fi

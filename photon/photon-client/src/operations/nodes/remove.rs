@@ -53,7 +53,8 @@ pub(super) async fn run(target: &TargetNode<'_>) -> Result<()> {
             target.others.iter().filter(|other| other.voter).count() + usize::from(successor.is_some());
         if remaining_voters < 3 {
             reporter.remark(
-                "fewer than three nodes hold the data now; add one: photon token create --join --voter",
+                "fewer than three nodes hold the data now; add one: photon node add HOST; without SSH: \
+                 photon token create --join --voter",
             );
         }
         reporter.remark(
