@@ -139,7 +139,7 @@ impl Host {
         self.package_dir.is_some()
     }
 
-    /// Has the host check a request, after any earlier change has ended there.
+    /// Has the host check a request, once no earlier change runs there.
     pub(crate) async fn inspect(&self, request: &Request) -> Result<Facts> {
         let mut facts = None;
         let collect = |event| {

@@ -14,7 +14,7 @@ use crate::login::write_atomically;
 pub(crate) struct Memory {
     /// The SSH destinations that have reached nodes, by the hash of the node key.
     destinations: BTreeMap<String, String>,
-    /// The replacements that have begun and not ended.
+    /// The unfinished replacements.
     pub(crate) replacements: Vec<Replacement>,
 }
 

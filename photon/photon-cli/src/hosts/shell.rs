@@ -9,8 +9,8 @@ use tokio::{
     process::Command,
 };
 
-/// All else comes from the operator's configuration. Without a terminal, `ssh` accepts no unknown host key
-/// unless that says so.
+/// All else comes from the operator's configuration. In batch mode, `ssh` refuses an unknown host key
+/// unless `StrictHostKeyChecking` allows it.
 const SSH_OPTIONS: [&str; 7] = [
     "BatchMode=yes",
     "ConnectTimeout=15",
