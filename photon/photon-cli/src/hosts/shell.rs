@@ -1,6 +1,6 @@
 //! Runs shell scripts as root, on this computer or through the operator's `ssh`.
 
-use std::{fmt, fs::File, process::Stdio};
+use std::{borrow::Cow, fmt, fs::File, process::Stdio};
 
 use anyhow::{Context as _, Result, bail};
 use photon_runtime::advice::shell_quote;
@@ -117,6 +117,11 @@ impl fmt::Display for Shell {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Local => formatter.write_str("this host"),
+            Self::Ssh(destination)
+                if matches!(shell_quote(&destination.replace('@', "")), Cow::Borrowed(_)) =>
+            {
+                formatter.write_str(destination)
+            }
             Self::Ssh(destination) => formatter.write_str(&shell_quote(destination)),
         }
     }

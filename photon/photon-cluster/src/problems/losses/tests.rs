@@ -1,3 +1,5 @@
+//! Tests of the problems that follow from predicted node losses.
+
 use super::*;
 
 fn impact(kind: Kind, outcome: Outcome, name: &str) -> Impact {

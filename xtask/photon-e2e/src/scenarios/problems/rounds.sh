@@ -68,9 +68,10 @@ expect_end() {
 
 is_in_status() { prints "$severity: $subject: " eval "on $observer status 2>&1 || true"; }
 is_not_in_status() { ! is_in_status; }
-# Omits repeated deliveries, and the problems of any test cloud.
+# Omits repeated deliveries, the problems of any test cloud, and those of a slow join of the third voter.
 beginnings() {
-    jq -r 'select(.event == "began" and (.kind | IN("accelerator", "backup", "encryption") | not)) | "\(.id) \(.kind) \(.subject)"' \
+    jq -r 'select(.event == "began" and (.kind | IN("accelerator", "backup", "encryption") | not))
+        | select(.message | test("^2 of 2 voters|^n3 should be a voter") | not) | "\(.id) \(.kind) \(.subject)"' \
         webhook.jsonl | awk '!seen[$1]++' | cut -d' ' -f2-
 }
 

@@ -36,12 +36,13 @@ refused 'second node named h2' photon node add "$(address_of h3)" --package phot
 as_root h3 'test ! -e /usr/local/bin/photon; test ! -e /var/lib/photon'
 
 # No token is on a command line, and the host finishes without the command.
-while :; do cat /proc/[0-9]*/cmdline 2> /dev/null | grep -ao 'pc[j]_[A-Za-z0-9]' || true; done > tokens &
+while sleep 0.1; do ps -ww -o args= -p "$(for name in n1 h3; do ip netns pids $name; done | paste -sd,)"; done > commands &
 watcher=$!
 for step in 'Plan:' 'h3: installing'; do kill_at "$step" "${add[@]}"; done
 WITHIN=180 eventually as_root h3 'photon status'
 kill $watcher
-[[ ! -s tokens ]]
+prints 'up --install' cat commands
+fails grep pcj_ commands
 prints 'tolerates 1 failure' "${add[@]}"
 as_root h3 'test -e /usr/local/share/doc/photon/README.md; ! journalctl | grep pcj_'
 runs "$commit" h1 h2 h3

@@ -93,7 +93,7 @@ finish() {
     # shellcheck disable=SC2046 # These are numbers.
     kill -KILL $(jobs -p) 2> /dev/null || true
     for host in /run/netns/*; do end_all "${host##*/}"; done
-    umount --lazy hosts/*/root hosts/*.bpf
+    umount --lazy hosts/*.[0-9]*/root hosts/*.bpf
 }
 trap finish EXIT
 
