@@ -15,14 +15,15 @@ use crate::{
 };
 
 /// Removes the records and ports of a node's instances whose deletion was requested at least `delay_ms`
-/// ago. A request that is as far in the future was timed by a wrong clock, and also counts.
+/// ago. A request that is as far in the future was timed by a wrong clock, and also counts. Returns their number.
 pub(crate) async fn finish(
     (editor, networks): (&Editor, &Networks),
     author: &Author,
     (node, delay_ms): (&str, u64),
-) -> Result<(), Status> {
+) -> Result<usize, Status> {
     let result = read::<ReservedRecord>(editor.store(), &keys::reserved(node)).await;
     let reserved = result.map_err(EditError::from)?.map(|(_, record)| record).unwrap_or_default();
+    let mut count = 0;
     for id in reserved.instances.into_keys() {
         let Some(project) = editor.owning_project(id).await.map_err(EditError::from)? else { continue };
         let record = match editor.get::<InstanceRecord>(Kind::Instance, &project, id).await {
@@ -39,6 +40,7 @@ pub(crate) async fn finish(
         networks.remove_all_ports(&project, id, &record).await?;
         editor.edit(&project, author, &PurgeInstance { id }).await?;
         tracing::info!(instance = %id, machine = node, "deleted an instance whose node is down");
+        count += 1;
     }
-    Ok(())
+    Ok(count)
 }

@@ -293,6 +293,7 @@ fn help_shows_examples() {
 
         Maintenance commands:
           node     Manage nodes: their state, usage, maintenance and removal
+          upgrade  Install a package on all nodes, one at a time, through SSH
           backup   Back up the cloud, now or on a schedule
           restore  Restore the cloud from a backup, or rebuild it on a new host
           secret   Replace the operator token, the CA and the other secrets that the nodes share

@@ -73,10 +73,18 @@ impl Machines for Api {
         let RemoveMachineRequest { machine: node } = request.into_inner();
         let author = caller.author();
         // Complete the node's pending deletions. Any other instance remains and blocks the removal.
-        deletions::finish((&self.editor, &self.networks), &author, (&node, 0)).await?;
+        let deleted_count = deletions::finish((&self.editor, &self.networks), &author, (&node, 0)).await?;
         let change = RemoveNode { node };
-        // Deleting the node's instance reports may take several commits.
-        while !self.editor.edit(NO_PROJECT, &author, &change).await?.0 {}
+        loop {
+            match self.editor.edit(NO_PROJECT, &author, &change).await {
+                // Deleting the node's instance reports may take several commits.
+                Ok((false, _)) => {}
+                Ok((true, _)) => break,
+                // A recovery or a restore drops a lost node's own record, and leaves its instances.
+                Err(EditError::NodeNotFound { .. }) if deleted_count > 0 => break,
+                Err(error) => return Err(error.into()),
+            }
+        }
         Ok(Response::new(RemoveMachineResponse {}))
     }
 

@@ -69,7 +69,7 @@ impl Change for RemoveNode {
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
         let node = &self.node;
-        let host = transaction.records.read::<HostRecord>(&keys::host(node)).await?;
+        let (host_version, _) = transaction.host(node).await?;
         let reserved_key = keys::reserved(node);
         let entry = transaction.records.read::<ReservedRecord>(&reserved_key).await?;
         let (version, record) = entry.unwrap_or_default();
@@ -79,10 +79,6 @@ impl Change for RemoveNode {
         // Remove the node's stale guest reports and pending deletion records.
         let mut leftovers = transaction.records.keys_under(&keys::guests(node)).await?;
         leftovers.extend(transaction.records.keys_under(&keys::deletions(node)).await?);
-        // A recovery or a restore drops a lost node's own record, and leaves those of its instances.
-        if host.is_none() && leftovers.is_empty() {
-            return Err(EditError::NodeNotFound { node: node.clone() });
-        }
         let is_last = leftovers.len() <= CLEANUP_BATCH_MAX;
         leftovers.truncate(CLEANUP_BATCH_MAX);
         leftovers.into_iter().for_each(|key| transaction.records.delete_unchecked(key));
@@ -95,7 +91,7 @@ impl Change for RemoveNode {
             // Keep the reservations of unattached volumes, in case the node returns with them.
             false => transaction.records.require_unchanged(reserved_key, version),
         }
-        transaction.records.delete(keys::host(node), host.map_or(Version::ABSENT, |(version, _)| version));
+        transaction.records.delete(keys::host(node), host_version);
         for key in [keys::cordon(node), keys::node(node), keys::orphans(node)] {
             transaction.records.delete_unchecked(key);
         }

@@ -111,6 +111,27 @@ async fn repeated_lists_show_every_change_and_only_the_own_project() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn removal_of_a_node_that_a_recovery_has_dropped_succeeds_once() {
+    let server = TestServer::start().await;
+    let [_, (eve, _), _] = &*MEMBERS;
+    let request = v1::CreateVolumeRequest { size_bytes: GIB, ..Default::default() };
+    let volume = server.volumes().create_volume(with_token(eve, request)).await.unwrap().into_inner().id;
+    server.instances().create_instance(with_token(eve, boot_from_volume(&volume, "web"))).await.unwrap();
+    let writes = vec![metadata_store::Write::Delete { key: keys::host(NODE_NAME) }];
+    server.store.commit(metadata_store::Commit { writes, ..Default::default() }).await.unwrap();
+    let request = v1::DeleteInstanceRequest { instance: "web".to_owned(), ..Default::default() };
+    server.instances().delete_instance(with_token(eve, request)).await.unwrap();
+    let mut nodes = v1::machines_client::MachinesClient::new(server.channel.clone());
+    let remove = || with_token(&server.admin, v1::RemoveMachineRequest { machine: NODE_NAME.to_owned() });
+
+    nodes.remove_machine(remove()).await.unwrap();
+
+    assert_eq!(unwrap_status(server.instance(eve, "web").await).0, Code::NotFound);
+    assert_eq!(unwrap_status(nodes.remove_machine(remove()).await).0, Code::NotFound);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn node_removal_completes_pending_deletions() {
     let server = TestServer::start().await;
     let [_, (eve, _), _] = &*MEMBERS;

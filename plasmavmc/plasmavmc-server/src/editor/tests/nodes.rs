@@ -111,23 +111,6 @@ async fn cordoned_node_rejects_new_instances() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_that_a_recovery_has_dropped_is_still_removable() {
-    let cloud = Cloud::new(&["host-1"]).await;
-    let editor = cloud.editor();
-    create_debian_image(&editor, "shop").await;
-    let (id, record) = launch_ok(&editor, "shop", &from_image("debian")).await;
-    let put = SetVolumeNode { id: record.disks[0].volume, node: "host-1".to_owned() };
-    edit(&editor, "shop", &put).await.unwrap();
-    let writes = vec![Write::Delete { key: keys::host("host-1") }];
-    cloud.store.commit(Commit { writes, ..Commit::default() }).await.unwrap();
-    destroy(&editor, "shop", id).await;
-
-    assert!(edit(&editor, "", &RemoveNode { node: "host-1".to_owned() }).await.unwrap());
-
-    assert_eq!(cloud.records().await.into_iter().find(|(key, _)| key.contains("host-1")), None);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn node_is_removable_only_without_instances() {
     let cloud = Cloud::new(&["host-1"]).await;
     let editor = cloud.editor();

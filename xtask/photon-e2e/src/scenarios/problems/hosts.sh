@@ -22,7 +22,8 @@ correct_typo() {
 remove_qemu() { in_mounts "$1" mount --bind /dev/null "$qemu"; }
 reinstall_qemu() {
     refused 'n2 cannot run it: QEMU does not start' photon node check n1
-    eventually doctor_says 'any(.check == "node-loss" and .subject == "default/instance web")'
+    # Once PlasmaVMC's own warning has begun, it stands for the prediction.
+    eventually doctor_says 'any(.subject == "default/instance web" or (.check == "failover" and (.found | contains("web"))))'
     refused 'QEMU does not start' launch_on n2
     is_undisturbed
     in_mounts "$1" umount "$qemu"
