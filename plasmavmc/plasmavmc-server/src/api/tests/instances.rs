@@ -117,8 +117,8 @@ async fn removal_of_a_node_that_a_recovery_has_dropped_succeeds_once() {
     let request = v1::CreateVolumeRequest { size_bytes: GIB, ..Default::default() };
     let volume = server.volumes().create_volume(with_token(eve, request)).await.unwrap().into_inner().id;
     server.instances().create_instance(with_token(eve, boot_from_volume(&volume, "web"))).await.unwrap();
-    let writes = vec![metadata_store::Write::Delete { key: keys::host(NODE_NAME) }];
-    server.store.commit(metadata_store::Commit { writes, ..Default::default() }).await.unwrap();
+    let writes = vec![Write::Delete { key: keys::host(NODE_NAME) }];
+    server.store.commit(Commit { writes, ..Commit::default() }).await.unwrap();
     let request = v1::DeleteInstanceRequest { instance: "web".to_owned(), ..Default::default() };
     server.instances().delete_instance(with_token(eve, request)).await.unwrap();
     let mut nodes = v1::machines_client::MachinesClient::new(server.channel.clone());
