@@ -66,7 +66,9 @@ struct Target<'a> {
 impl Target<'_> {
     fn is_upgraded(&self, rows: &[ProcessRow]) -> bool {
         let rows = processes_of(rows, self.node);
-        self.facts.is_installed && rows.iter().all(|row| row.build() == Some(self.facts.build()))
+        // A voter of 0.4.0 does not pass on the commit of a process that only it reaches.
+        let is_new = |row: &ProcessRow| row.build().is_none_or(|build| build == self.facts.build());
+        self.facts.is_installed && rows.into_iter().all(|row| row.has_answered() && is_new(row))
     }
 }
 

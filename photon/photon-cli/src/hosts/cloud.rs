@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use lightningstor_proto::v1::{GetStorageStatusRequest, StorageStatus};
 use photon_client::reporter::Reporter;
 use photon_cluster::{
-    cloud::Node,
+    cloud::{Empty, Node},
     credentials::NODE_KEY,
     problems::{Prober, ProcessRow},
 };
@@ -14,7 +14,7 @@ use photon_runtime::pki::Certified;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    connect::LightningStor,
+    connect::{LightningStor, nodes, request},
     context::Context,
     login,
     node::list_nodes,
@@ -22,6 +22,8 @@ use crate::{
     status,
 };
 
+/// How long a voter may need to evaluate the problems.
+pub(crate) const EVALUATION_TIME: Duration = Duration::from_secs(25);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A wait ends in an error if its reason has not changed for this long.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -61,8 +63,18 @@ impl Cloud {
         status::prober(&self.context, Duration::from_secs(self.timeout_s))
     }
 
+    /// Probes all processes. A login has no access to some, such as ChainFire, so a voter reports on those.
     pub(crate) async fn processes(&self) -> Result<Vec<ProcessRow>> {
-        Ok(self.prober()?.processes().await)
+        let mut rows = self.prober()?.processes().await;
+        if login::is_login(&self.context) {
+            let request = request(Empty {}, Duration::from_secs(self.timeout_s) + EVALUATION_TIME);
+            let response = nodes::client_for_voter(&self.context, "")?.diagnose(request).await;
+            let processes = response.context("no voter reports on the processes")?.into_inner().processes;
+            let mut others: Vec<_> = processes.into_iter().map(ProcessRow::from).collect();
+            others.retain(|other| rows.iter().all(|row| row.service() != other.service()));
+            rows.extend(others);
+        }
+        Ok(rows)
     }
 
     pub(crate) fn storage(&self) -> Result<LightningStor> {

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use photon_cluster::{
     cloud::{CreateJoinTokenRequest, Node},
-    problems::{ProcessRow, Quorum},
+    problems::ProcessRow,
 };
 use photon_records::unix_ms;
 use photon_runtime::{
@@ -22,7 +22,6 @@ use photon_runtime::{
 use photon_up::host::{Facts, Join, Request};
 
 use crate::{
-    connect::failover,
     failure::Misuse,
     hosts::{
         self, Host, Shell,
@@ -309,9 +308,8 @@ impl Candidate {
 pub(super) async fn print_tolerance(cloud: &Cloud, options: &JoinOptions) -> Result<()> {
     let nodes = cloud.nodes().await?;
     let prober = cloud.prober()?;
-    let quorum = Quorum::from_rows(&prober.processes().await, &failover::roster(&cloud.context));
-    let voter = status::fetch_problems(&prober, false).await.map(|(voter, _)| voter);
-    if let Some(quorum) = quorum {
+    let (voter, listed) = status::fetch_problems(&prober, true).await.unzip();
+    if let Some(quorum) = listed.as_ref().and_then(status::quorum_of) {
         report(&status::describe_tolerance(&prober, voter.as_deref(), quorum).await)?;
     }
     let package = options.package.as_ref().map(|file| file.display().to_string());

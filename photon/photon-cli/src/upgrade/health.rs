@@ -14,12 +14,9 @@ use plasmavmc_proto::v1::{ListProtectionRequest, Protection, ProtectionState};
 
 use crate::{
     connect::PlasmaVmc,
-    hosts::cloud::{Cloud, processes_of, votes},
+    hosts::cloud::{Cloud, EVALUATION_TIME, processes_of, votes},
     status,
 };
-
-/// How long a voter may need to evaluate the problems.
-const EVALUATION_TIME: Duration = Duration::from_secs(25);
 
 /// The state of the cloud at one time. A part is `None` if its service does not answer.
 #[derive(Debug, Default)]

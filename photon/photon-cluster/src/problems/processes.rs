@@ -147,10 +147,10 @@ impl ProcessRow {
         &self.version
     }
 
-    /// Its version and commit, as `photon --version` prints them, if it has answered.
+    /// Its version and commit, as `photon --version` prints them, if its own report is known.
     pub fn build(&self) -> Option<String> {
         let commit = self.commit.as_ref().map(|commit| format!(" ({commit})")).unwrap_or_default();
-        (self.has_answered() && self.version != "-").then(|| format!("{}{commit}", self.version))
+        self.feature_level.map(|_level| format!("{}{commit}", self.version))
     }
 
     /// The feature level that the process reports.
@@ -207,6 +207,9 @@ impl From<Process> for ProcessRow {
             role: process.role,
             health: states.into_iter().find(|state| state.label() == label).unwrap_or_default(),
             version: process.version,
+            commit: process.commit,
+            feature_level: process.feature_level,
+            applied: process.applied,
             why: process.reason,
             ..Self::default()
         }
@@ -244,6 +247,9 @@ impl From<&ProcessRow> for Process {
             health: row.health.label().replace(' ', "_"),
             version: row.version.clone(),
             reason: row.why.clone(),
+            commit: row.commit.clone(),
+            feature_level: row.feature_level,
+            applied: row.applied,
         }
     }
 }

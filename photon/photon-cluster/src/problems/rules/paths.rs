@@ -15,9 +15,10 @@ use crate::problems::{
 };
 
 const LINK: &str = "link";
+const PACKET_LOSS: &str = "packet-loss";
 const REPLICA_PORTS: &str = "replica-ports";
 /// The kinds of faults that disturb all traffic between two nodes.
-const GENERAL_KINDS: [&str; 3] = [LINK, "large-packets", "packet-loss"];
+const GENERAL_KINDS: [&str; 3] = [LINK, "large-packets", PACKET_LOSS];
 const PORT_KINDS: [&str; 2] = ["overlay", REPLICA_PORTS];
 /// The kinds of problems that such a fault brings about.
 const CONSEQUENCES: [&str; 8] =
@@ -39,6 +40,9 @@ pub(super) fn attribute(evidence: &Evidence<'_>, findings: &mut Findings) {
         reports.sort_by_key(|report| (Reverse(report.peers.len()), report.node));
         if kind == REPLICA_PORTS {
             list_at_receivers(&mut reports, findings);
+        }
+        if kind == PACKET_LOSS {
+            disturbed.extend(list_losses_together(&std::mem::take(&mut reports), findings));
         }
         let mut listed = BTreeSet::new();
         for Report { id, node, peers } in reports {
@@ -67,6 +71,37 @@ pub(super) fn attribute(evidence: &Evidence<'_>, findings: &mut Findings) {
     if !disturbed.is_empty() {
         hide_symptoms(&disturbed, evidence.processes, findings);
     }
+}
+
+/// Losses are random, so the paths of one fault are noticed at different times. A single problem has them all,
+/// and starts with the node that is on most. Returns the nodes on those paths.
+fn list_losses_together<'a>(reports: &[Report<'a>], findings: &mut Findings) -> Vec<&'a str> {
+    let hidden: Vec<_> = reports.iter().filter_map(|report| findings.hide(&report.id)).collect();
+    let Some(first) = hidden.first() else { return Vec::new() };
+    let mut neighbors = BTreeMap::<&str, BTreeSet<&str>>::new();
+    for Report { node, peers, .. } in reports {
+        for peer in peers {
+            neighbors.entry(node).or_default().insert(peer);
+            neighbors.entry(peer).or_default().insert(node);
+        }
+    }
+    let nodes = neighbors.keys().copied().collect();
+    let mut paths = Vec::new();
+    while let Some((node, peers)) = neighbors.iter().min_by_key(|(_, peers)| Reverse(peers.len()))
+        && !peers.is_empty()
+    {
+        let node = *node;
+        paths.push(format!("between {node} and {}", Vec::from_iter(peers.iter().copied()).join(", ")));
+        neighbors.remove(node);
+        for peers in neighbors.values_mut() {
+            peers.remove(node);
+        }
+    }
+    let shares = hidden.iter().filter_map(|problem| problem.message.split_once(" %")?.0.parse::<u32>().ok());
+    let share = shares.max().map_or_else(|| "some".to_owned(), |percent| format!("up to {percent} %"));
+    let message = format!("{share} of the probes are lost {}", paths.join("; "));
+    findings.add(PROBES, [error(PACKET_LOSS, "prismnet", message, &first.fix)]);
+    nodes
 }
 
 /// Only the connecting node notices a closed port. If it misses just one peer, that peer's firewall is the cause.

@@ -317,8 +317,8 @@ fn placement_notices_belong_to_the_service() {
 #[test]
 fn fault_between_nodes_is_listed_once_at_the_likely_end() {
     let mut cloud = Cloud::healthy();
-    cloud.report_paths("packet-loss", [&["c"], &["c"], &["a", "b"]]);
-    assert_eq!(cloud.summary(), "error packet-loss/prismnet/c");
+    cloud.report_paths("large-packets", [&["c"], &["c"], &["a", "b"]]);
+    assert_eq!(cloud.summary(), "error large-packets/prismnet/c");
 
     let mut cloud = Cloud::healthy();
     cloud.report_paths("link", [&["b"], &["a"], &[]]);
@@ -327,6 +327,17 @@ fn fault_between_nodes_is_listed_once_at_the_likely_end() {
     let mut cloud = Cloud::healthy();
     cloud.report_paths("replica-ports", [&["c"], &["c"], &[]]);
     assert_eq!(cloud.summary(), "error replica-ports/prismnet/c");
+}
+
+#[test]
+fn packet_loss_stays_one_problem_while_its_paths_are_noticed() {
+    let stages: [[&[&str]; 3]; 3] =
+        [[&["b"], &[], &[]], [&["b"], &["c"], &[]], [&["b"], &["a", "c"], &["b"]]];
+    for peers in stages {
+        let mut cloud = Cloud::healthy();
+        cloud.report_paths("packet-loss", peers);
+        assert_eq!(cloud.summary(), "error packet-loss/prismnet");
+    }
 }
 
 #[test]

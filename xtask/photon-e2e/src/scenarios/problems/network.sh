@@ -16,6 +16,10 @@ lower_mtu_as_advised() {
     prints "lower the MTU of these nodes' cards to 1400" cat doctor.json
     for node in n1 n2 n3; do at $node ip link set eth0 mtu 1400; done
 }
+end_losses() {
+    eventually doctor_says 'any(.check == "packet-loss" and (.found | endswith("are lost between n2 and n1, n3")))'
+    unblock n2
+}
 has_conflict() { doctor_says "any(.check == \"address-conflict\" and (.found | contains(\"$1\")))"; }
 # conflicts ADDRESS/PREFIX [FLAG]
 conflicts() {

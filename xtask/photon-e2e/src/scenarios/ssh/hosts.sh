@@ -115,7 +115,7 @@ repack() {
     rm -r "$1"
 }
 # other_build NAME COMMIT: the same program, which reports another commit.
-other_build() { repack "$1" "sed -i 's/$commit/$2/g' bin/photon"; }
+other_build() { repack "$1" "sed -i 's/$commit/$2/g' bin/photon; prints $2 bin/photon --version"; }
 
 # runs COMMIT NODE...: all processes of these nodes are ready, and run this commit.
 runs() {
