@@ -40,8 +40,8 @@ const PUBLIC: &str = "\
 /// Besides credentials: command input, URLs, header values, file contents, error messages and login names.
 const SECRET: &str = "\
     auth_path ca ca_pem checksums_url client_secret client_token code current_password damage directory \
-    endpoint endpoints error gaps hashedPassword htpasswd idempotency_id issuer kernel_arguments location \
-    mirror new_password page_token passphrase password peerURLs prune_error public_key ready_text \
+    endpoint endpoints error gaps hashedPassword hazard htpasswd idempotency_id issuer kernel_arguments \
+    location mirror new_password page_token passphrase password peerURLs prune_error public_key ready_text \
     redirect_prefix redirect_url roots secret secret_key signing_secret state text ticket token url \
     url_path value words zone_file AddChannelRequest.user LogInRequest.user BucketRequest.headers \
     Declaration.notes";
