@@ -35,6 +35,7 @@ fill() {
     photon image import guest/disk.qcow2 --name small
     photon apply site.toml --yes
     eventually boot_id web
+    WITHIN=180 eventually of web '.reason == ""'
     photon vm snapshot create web before
     photon lb create site --listen 8080 --member instance:web:80
     photon db create carts --size 64M

@@ -58,7 +58,7 @@ cp known_hosts laptop/known_hosts
 as_root h1 'mount -t tmpfs -o size=100M none /var/cache'
 refused 'h1: /var/cache is too full' "${upgrade[@]}"
 as_root h1 'umount /var/cache'
-idle=$(photon -o json vm show web | jq -r 'if .machine == "h2" or .node == "h2" then "h3" else "h2" end')
+idle=$(of web 'if .node == "h2" then "h3" else "h2" end')
 photon node maintenance "$idle"
 refused "$idle is in maintenance" "${upgrade[@]}"
 photon node maintenance "$idle" --cancel

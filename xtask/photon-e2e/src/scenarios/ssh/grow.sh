@@ -55,7 +55,7 @@ photon vm launch writer alone --memory 64M --node h3
 photon storage object put object kept/second
 is_settled() { photon -o json storage status | jq -e '.degraded_bytes + .moving_bytes == 0 and .failures_tolerated >= 1'; }
 WITHIN=300 eventually is_settled
-WITHIN=180 eventually prints 'protected' bash -c "'$PHOTON' vm show mirrored | grep -w protected"
+WITHIN=180 eventually of mirrored '.state == "RUNNING" and .reason == ""'
 
 # A dead voter with the only copy of a disk stays.
 power_off h3
