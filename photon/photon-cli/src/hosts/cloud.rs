@@ -94,6 +94,14 @@ pub(crate) fn processes_of<'a>(rows: &'a [ProcessRow], node: &Node) -> Vec<&'a P
     rows.iter().filter(|row| node.address.is_empty() || row.node.as_ref() == Some(&node.name)).collect()
 }
 
+pub(crate) fn role_of(node: &Node) -> &'static str {
+    match (node.voter, node.may_vote) {
+        (true, _) => "voter",
+        (false, true) => "standby",
+        (false, false) => "worker",
+    }
+}
+
 /// Whether a node is a ready voter in both databases.
 pub(crate) fn votes(rows: &[ProcessRow], node: &Node) -> bool {
     let rows = processes_of(rows, node);

@@ -25,7 +25,7 @@ use crate::{
     failure::Misuse,
     hosts::{
         self, Host, Shell,
-        cloud::{Cloud, STALL_TIMEOUT, processes_of, votes, wait_for},
+        cloud::{Cloud, STALL_TIMEOUT, processes_of, role_of, votes, wait_for},
         memory::Memory,
         package::Package,
     },
@@ -281,8 +281,7 @@ impl Candidate {
         serving.with_context(|| format!("{name} has joined, but does not serve; see: photon status"))?;
         let node = self.find(cloud).await?;
         Memory::update(|memory| memory.remember(&node.key_sha256, &self.host.shell))?;
-        let role = role(node.may_vote, if node.voter { 0 } else { INITIAL_VOTERS });
-        report(&format!("{name} serves as a {role} at {}", node.address))?;
+        report(&format!("{name} serves as a {} at {}", role_of(&node), node.address))?;
         Ok(node)
     }
 

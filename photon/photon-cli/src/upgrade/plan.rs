@@ -11,7 +11,7 @@ use photon_up::host::Facts;
 use super::{Target, health::Health};
 use crate::{
     failure::Misuse,
-    hosts::cloud::{Cloud, processes_of},
+    hosts::cloud::{Cloud, processes_of, role_of},
     output::remark,
 };
 
@@ -63,7 +63,7 @@ pub(super) async fn print(
         let rows = processes_of(&health.rows, node);
         let old = rows.iter().filter_map(|row| row.build()).find(|build| *build != facts.build());
         let old = old.map(|build| format!(" from {build}")).unwrap_or_default();
-        let role = if node.voter { "voter" } else { "worker" };
+        let role = role_of(node);
         remark(&format!(
             "  {} ({role}, {}): {}{old} to {}",
             node.name,
