@@ -38,6 +38,7 @@ fill() {
     WITHIN=180 eventually of web '.reason == ""'
     photon vm snapshot create web before
     photon lb create site --listen 8080 --member instance:web:80
+    photon project limit default --db-space 128M
     photon db create carts --size 64M
     photon db record put carts ada/book 3
     head -c 20000 /dev/urandom > object

@@ -68,6 +68,8 @@ as_root h3 'test ! -e /usr/bin/photon'
 
 # The new host has the old name and address.
 photon vm delete alone --no-wait --yes
+# Until `mirrored` has failed over, this only finishes the deletion.
+photon node remove h3 --service vm --yes || omits alone photon vm list
 for step in '^removed h3' '^removed disk' 'h3: joining'; do kill_at "$step" "${replace[@]}"; done
 prints 'tolerates 1 failure' "${replace[@]}"
 prints 'nothing is left to do' "${replace[@]}"
