@@ -45,7 +45,7 @@ prints 'up --install' cat commands
 fails grep pcj_ commands
 prints 'tolerates 1 failure' "${add[@]}"
 as_root h3 'test -e /usr/local/share/doc/photon/README.md; ! journalctl | grep pcj_'
-runs "$commit" h1 h2 h3
+runs "$commit" node-1 h2 h3
 
 photon image import guest/disk.qcow2 --name small
 import_writer
@@ -73,7 +73,7 @@ photon node remove h3 --service vm --yes || omits alone photon vm list
 for step in '^removed h3' '^removed disk' 'h3: joining'; do kill_at "$step" "${replace[@]}"; done
 prints 'tolerates 1 failure' "${replace[@]}"
 prints 'nothing is left to do' "${replace[@]}"
-photon -o json node list | jq -e 'map([.name, .number, .voter]) == [["h1", 1, true], ["h2", 2, true], ["h3", 4, true]]'
+photon -o json node list | jq -e 'map([.name, .number, .voter]) == [["node-1", 1, true], ["h2", 2, true], ["h3", 4, true]]'
 eventually disks_are_settled 3
 
 # A retiring voter hands over its guest, its objects and its vote.
@@ -84,7 +84,7 @@ replace=("$PHOTON" node replace h2 "ada@$(address_of h4)" --package photon.deb -
 kill_at 'h4 serves as a standby' "${replace[@]}"
 prints 'tolerates 1 failure' "${replace[@]}"
 power_off h2
-photon -o json node list | jq -e 'map([.name, .voter]) == [["h1", true], ["h3", true], ["h4", true]]'
+photon -o json node list | jq -e 'map([.name, .voter]) == [["node-1", true], ["h3", true], ["h4", true]]'
 [[ $(boot_id web) == "$before" ]]
 WITHIN=300 eventually is_settled
 eventually photon doctor
