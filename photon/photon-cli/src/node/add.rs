@@ -11,8 +11,8 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use photon_cluster::{
-    cloud::{CreateJoinTokenRequest, Node},
-    problems::ProcessRow,
+    cloud::{CreateJoinTokenRequest, GetToleranceRequest, Node, node_checks_client::NodeChecksClient},
+    problems::{ProcessRow, Quorum},
 };
 use photon_records::unix_ms;
 use photon_runtime::{
@@ -20,6 +20,7 @@ use photon_runtime::{
     operator::{NonInteractive, confirm},
 };
 use photon_up::host::{Facts, Join, Request};
+use tokio::time::Instant;
 
 use crate::{
     failure::Misuse,
@@ -38,6 +39,8 @@ use crate::{
 const INITIAL_VOTERS: usize = 3;
 const VOTERS_MAX: usize = 5;
 const TOKEN_MINUTES: u32 = 30;
+/// How long the tolerance may stay below that of the quorum before it is reported as it is.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The limit of the voters.
 const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(300);
 
@@ -306,16 +309,39 @@ impl Candidate {
 /// Says what the cloud tolerates, and how more voters would raise that.
 pub(super) async fn print_tolerance(cloud: &Cloud, options: &JoinOptions) -> Result<()> {
     let nodes = cloud.nodes().await?;
-    let prober = cloud.prober()?;
-    let (voter, listed) = status::fetch_problems(&prober, true).await.unzip();
-    if let Some(quorum) = listed.as_ref().and_then(status::quorum_of) {
-        report(&status::describe_tolerance(&prober, voter.as_deref(), quorum).await)?;
-    }
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    let mut summary = "the cloud's tolerance is unknown; see: photon status".to_owned();
+    // A promoted node restarts its services, and replicas are copied to a new one.
+    let unsettled = async || {
+        let mut is_settled = false;
+        if let Some((text, is_full)) = fetch_tolerance(cloud).await {
+            summary = text;
+            is_settled = is_full;
+        }
+        Ok((!is_settled && Instant::now() < deadline).then(|| "waiting for the cloud to settle".to_owned()))
+    };
+    wait_for(STALL_TIMEOUT, unsettled).await?;
+    report(&summary)?;
     let package = options.package.as_ref().map(|file| file.display().to_string());
     if let Some(step) = next_step(&nodes, package.as_deref()) {
         remark(&step);
     }
     Ok(())
+}
+
+/// Describes the tolerance, and says whether it is all that the voters allow.
+async fn fetch_tolerance(cloud: &Cloud) -> Option<(String, bool)> {
+    let prober = cloud.prober().ok()?;
+    let (voter, listed) = status::fetch_problems(&prober, true).await?;
+    let quorum = status::quorum_of(&listed)?;
+    let failures_max = Quorum::new(quorum.voters, quorum.voters).failure_tolerance()?;
+    if failures_max == 0 {
+        return Some((quorum.to_string(), true));
+    }
+    let request = GetToleranceRequest { refresh: true };
+    let call = |channel| async move { NodeChecksClient::new(channel).get_tolerance(request).await };
+    let tolerance = prober.call(&voter, call).await.ok()?.into_inner();
+    Some((tolerance.summary, tolerance.failures as usize >= failures_max))
 }
 
 fn next_step(nodes: &[Node], package: Option<&str>) -> Option<String> {

@@ -123,7 +123,7 @@ runs() {
         'map(select(.node | IN($ARGS.positional[]))) | length > 0 and all(.commit == $commit and .health == "ready")' \
         --args "${@:2}"
 }
-is_whole() { as_root "$1" 'test ! -e /var/cache/photon/previous; dpkg --audit; dpkg --verify photon 2> /dev/null || true' | (! grep .); }
+is_whole() { as_root "$1" 'test ! -e /var/cache/photon/previous; dpkg --audit; dpkg --verify photon 2> /dev/null || true' | fails grep .; }
 boot_id() { photon vm exec "$1" -- cat /proc/sys/kernel/random/boot_id; }
 
 # kill_at PATTERN COMMAND...: kills the command and its ssh once it has printed PATTERN.
