@@ -14,7 +14,8 @@ log_in h1
 fill 3
 start_load h1 h2 h3
 
-as_root h1 "cp /mnt/photon.deb photon_0.5.0_amd64.deb; $(blocks operations/upgrading.md sh | sed 's/sudo //; $s/$/ --yes/')" &> upgrade.log
+commands=$(grep '^ *[a-z].* photon_0.5.0_amd64.deb' "$repository/docs/operations/upgrading.md" | sed 's/sudo //')
+as_root h1 "cp /mnt/photon.deb photon_0.5.0_amd64.deb; $commands --yes" &> upgrade.log
 prints 'no way back' cat upgrade.log
 prints 'there is no backup' cat upgrade.log
 PHOTON=$new
