@@ -75,7 +75,7 @@ for package in no-balancer no-agent; do
 done
 [[ $(main_pids) == "$before" ]]
 
-# A host finishes its step without the command, and a repeat goes on from there.
+# A host finishes its step without the command, and a repeat continues from there.
 kill_at 'copying the package' "${upgrade[@]}" --ssh "h4=ada@$(address_of h4)"
 kill_at 'Plan' "${upgrade[@]}"
 prints ada@ cat laptop/hosts.json
