@@ -6,6 +6,7 @@ mod backends;
 mod backups;
 mod balancing;
 pub(crate) mod catalog;
+mod changes_under_load;
 mod conformance;
 mod console;
 pub(crate) mod containers;
