@@ -3,6 +3,7 @@
 The harness sends one request per line on stdin, and each response ends with an empty line:
 
     settle NAME...     waits until all other clients work, and prints those that do not
+    begin              raises the rate of requests until the next `observe` ends
     observe NAME...    waits until these clients have failed, and until the others have had the chance to
     failures           prints and forgets the failures: the client, their number, and the first one
 """
@@ -17,11 +18,27 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from protocols import NODES, PAUSE_MAX_S, Client, Dns, Echo, Https, Locator, Name, S3Reader, S3Writer, Volume, VolumeData, Watch
+from protocols import (
+    NODES,
+    PAUSE_MAX_S,
+    Client,
+    Dns,
+    Echo,
+    Https,
+    Locator,
+    Name,
+    Redirect,
+    S3Reader,
+    S3Writer,
+    Volume,
+    VolumeData,
+    Watch,
+)
 
-INTERVAL_S = 0.5
-# While the harness waits for a client.
-SHORT_INTERVAL_S = 0.15
+# The pause between requests: while the harness waits for the client, during a row's command, and otherwise.
+AWAITED_INTERVAL_S = 0.15
+COMMAND_INTERVAL_S = 0.5
+IDLE_INTERVAL_S = 2.0
 OBSERVE_TIMEOUT_S = 12
 SETTLE_TIMEOUT_S = 60
 SERVER_NAMESPACES = ["app", "api", "worker", "blog", "far"]
@@ -73,15 +90,16 @@ class Probe:
     failures: list[str] = field(default_factory=list)
     # True from a repair that did not help until the next success. Later rows are not blamed for that.
     is_broken: bool = False
+    interval_s: float = IDLE_INTERVAL_S
     is_awaited: threading.Event = field(default_factory=threading.Event)
 
     def run(self) -> None:
         enter(self.namespace)
         while True:
             self.attempt()
-            time.sleep(SHORT_INTERVAL_S)
+            time.sleep(AWAITED_INTERVAL_S)
             self.is_awaited.clear()
-            self.is_awaited.wait(INTERVAL_S - SHORT_INTERVAL_S)
+            self.is_awaited.wait(self.interval_s - AWAITED_INTERVAL_S)
 
     def attempt(self) -> None:
         start = time.monotonic()
@@ -127,6 +145,7 @@ def all_probes() -> list[Probe]:
     return [
         *project_probes("shop", ""),
         Probe("docs", "pc", Https("docs.shop.example")),
+        Probe("docs-http", "pc", Redirect("docs.shop.example")),
         Probe("door", "pc", Echo(door.any, 6007)),
         Probe("door-open", "pc", Echo(Name(door.name).first, 6007, stays_open=True)),
         *echo_probes("forward", "pc", lambda: NODES["n2"], 2207),
@@ -153,6 +172,17 @@ def wait_for(probes: list[Probe], is_done: Callable[[Probe], bool], timeout_s: f
     return probes
 
 
+def set_interval(probes: list[Probe], interval_s: float) -> None:
+    for probe in probes:
+        probe.interval_s = interval_s
+
+
+def begin(probes: list[Probe]) -> None:
+    set_interval(probes, COMMAND_INTERVAL_S)
+    for probe in probes:
+        probe.is_awaited.set()
+
+
 def settle(probes: list[Probe], skipped: list[str]) -> None:
     start = time.monotonic()
     Name.flushed = start
@@ -173,6 +203,7 @@ def observe(probes: list[Probe], interrupted: list[str]) -> None:
     start = time.monotonic()
     wait_for([probe for probe in probes if probe.name in interrupted], has_failed, OBSERVE_TIMEOUT_S)
     wait_for(probes, lambda probe: has_failed(probe) or probe.has_succeeded(start, probe.client.ROUND), OBSERVE_TIMEOUT_S)
+    set_interval(probes, IDLE_INTERVAL_S)
 
 
 def print_failures(probes: list[Probe]) -> None:
@@ -194,6 +225,8 @@ def main() -> None:
         match line.split():
             case ["settle", *names]:
                 settle(probes, names)
+            case ["begin"]:
+                begin(probes)
             case ["observe", *names]:
                 observe(probes, names)
             case ["failures"]:

@@ -1,6 +1,8 @@
 #!/bin/sh
 # The user data of the instances: a page on port 8080, an echo server on port 7, and a writer on the volume.
 mkdir -p /srv
+# For `photon vm key attach`.
+echo root:x:0:0::/root:/bin/sh > /etc/passwd
 echo ok > /srv/index.html
 httpd -p 8080 -h /srv
 nc -ll -p 7 -e cat &

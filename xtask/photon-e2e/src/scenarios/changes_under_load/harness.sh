@@ -24,7 +24,7 @@
 # The clients of each resource that a command can list. At least one of them must notice the interruption.
 declare -A clients_of=(
     [site shop]='https https-open'
-    [site docs]='docs'
+    [site docs]='docs docs-http'
     [site blog]='crew-https crew-https-open'
     [listener door-6007]='door door-open'
     [instance web-1]='volume forward forward-open peer peer-open'
@@ -104,6 +104,7 @@ settle() {
 
 run_command() {
     local status=0
+    ask_clients begin
     eval "${row[command]}" < /dev/null > command.out 2> command.err || status=$?
     if [[ -z ${row[refused]:-} ]]; then
         ((status == 0)) || report "the command failed: $(tail -5 command.err)"

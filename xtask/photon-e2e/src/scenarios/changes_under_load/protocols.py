@@ -187,6 +187,19 @@ class Https(Client):
         self.connection = None
 
 
+class Redirect(Client):
+    """Expects port 80 of a site to redirect to HTTPS."""
+
+    def __init__(self, host: str) -> None:
+        self.name = Name(host)
+
+    def attempt(self) -> None:
+        with connect(self.name.any(), 80) as connection:
+            connection.sendall(f"GET / HTTP/1.1\r\nHost: {self.name.name}\r\n\r\n".encode())
+            response = connection.recv(1024)
+        require(response.startswith(b"HTTP/1.1 308"), f"the response is {response[:80]!r}")
+
+
 class Echo(Client):
     def __init__(self, locate: Locator, port: int, *, stays_open: bool = False) -> None:
         self.locate = locate
