@@ -6,6 +6,7 @@
 
 use std::marker::PhantomData;
 
+use photon_records::declarations::v1::Interruption;
 use photon_runtime::{
     Action, MemberRole, Principal, Resource, advice::not_found, authorize, errors::chain, principal,
 };
@@ -224,6 +225,16 @@ impl Projects {
             };
             not_found("project", format!("there is no project {quoted}"))
         })
+    }
+
+    /// Names an interrupted resource's project, if the caller sees several.
+    pub fn label<D: Domain>(
+        &self,
+        caller: &Caller<D>,
+        project: &str,
+        interruption: Interruption,
+    ) -> Interruption {
+        if caller.sees_all() { interruption.in_project(project, self.name(project)) } else { interruption }
     }
 
     /// Returns the project that a list is limited to, or `None` for all projects.

@@ -6,6 +6,8 @@
 //! - A *declared call* has [`PATH_PREFIX`] before its path and a [`v1::Declaration`] in a header. The records
 //!   that it creates get a [`Mark`].
 //! - A [`dry_run`] is a stream of calls whose commits go to an overlay in memory.
+//! - An [`Assessor`] derives from those commits what a call would interrupt, and a client collects the answers
+//!   of all services with [`interruptions`].
 //!
 //! # Invariants
 //! - A mark is part of its resource's record, so both are created, restored and deleted together. Updates keep
@@ -17,8 +19,10 @@
 //! - Effects within the node are not refused. A handler must ask before it writes a file or a shared cache, starts
 //!   a process or a thread, or queues work for a task that real calls share.
 
+mod assessment;
 mod client;
 pub mod dry_run;
+pub mod interruptions;
 mod listing;
 mod marks;
 mod reads;
@@ -32,6 +36,7 @@ use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 
 pub use self::{
+    assessment::{Assessor, RecordChange},
     client::Checker,
     listing::{Lister, Listing},
     marks::Mark,

@@ -9,6 +9,7 @@ mod certificates;
 mod declarations;
 mod dns_names;
 mod errors;
+mod interruptions;
 mod listeners;
 mod members;
 mod nodes;

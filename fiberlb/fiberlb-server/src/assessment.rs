@@ -2,9 +2,10 @@
 //!
 //! They come from this node's plan and the cached reports of all nodes, so no question reads the store. `site`
 //! is the shared view of a load balancer, and `loss` predicts the loss of nodes. `outages`, `certificates` and
-//! `references` find problems. Nothing runs between two questions.
+//! `references` find problems, and `interruptions` assesses a change. Nothing runs between two questions.
 
 mod certificates;
+mod interruptions;
 mod loss;
 mod outages;
 mod ports;
@@ -20,8 +21,11 @@ use tokio::sync::watch;
 use tonic::Status;
 use uuid::Uuid;
 
-pub(crate) use self::references::find_broken_references;
 use self::{certificates::ExpiryMetric, loss::Predictor, references::ReferenceCache, site::Site};
+pub(crate) use self::{
+    interruptions::{Comparison, dependencies},
+    references::find_broken_references,
+};
 use crate::{api::Api, editor::EditError, plan::Plan, status::NodeRecords, traffic::NodeTraffic};
 
 /// The readiness condition that the informer maintains. It has a reason while the plan may be stale.

@@ -364,7 +364,7 @@ impl Command {
 pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
     match cli.command {
         Command::Up(options) => photon_up::run(&options, servers),
-        Command::Down(down) => Ok(report(down.run()?)?),
+        Command::Down(down) => stop_node(&down, cli.context.as_deref()),
         Command::Logs(logs) => logs.run(),
         Command::Uninstall(uninstall) => Ok(report(uninstall.run()?)?),
         Command::Login(args) => block_on(login::run(args, cli.context.as_deref(), cli.timeout_s)),
@@ -449,6 +449,13 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
             block_on(upgrade::run(args, cloud))
         }
     }
+}
+
+fn stop_node(down: &photon_up::stop::Down, context: Option<&str>) -> Result<()> {
+    if let Some((key, context)) = down.departing_key().zip(context::load(context).ok()) {
+        block_on(node::announce_shutdown(context, &key))?;
+    }
+    Ok(report(down.run()?)?)
 }
 
 /// Runs a command to completion on a new single-threaded runtime.

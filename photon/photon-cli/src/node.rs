@@ -8,16 +8,14 @@ mod operation;
 mod replace;
 mod service;
 
-use std::{
-    io::{IsTerminal as _, stdin},
-    net::IpAddr,
-};
+use std::net::IpAddr;
 
 use anyhow::Result;
 use clap::Subcommand;
 use photon_client::operations::nodes::{Operation, not_found};
 use photon_runtime::operator::{NonInteractive, confirm};
 
+pub(crate) use self::check::announce_shutdown;
 pub(crate) use self::list::{absent_node_numbers, list_nodes};
 use self::service::{Service, Services};
 use crate::{
@@ -137,9 +135,7 @@ pub(crate) async fn run(
             let found =
                 nodes.into_iter().find(|other| other.name == node || other.number.to_string() == node);
             let name = found.ok_or_else(|| not_found(&node))?.name;
-            if !yes && stdin().is_terminal() {
-                check::preview_removal(context.clone(), &name, timeout_s).await;
-            }
+            check::preview_removal(context.clone(), &name, timeout_s).await;
             let question = format!("This removes {name} from the cloud, and revokes its certificates.");
             confirm(&question, yes, NonInteractive::Done)?;
             // A voter cannot remove itself, because it loses its access halfway.

@@ -1,11 +1,19 @@
 //! The question before a removal, which names the project.
 //!
 //! A command that knows the consequences declares `--yes` and calls [`confirm`]. Any other removing command
-//! gets the option here, and a question made from its description and arguments.
+//! gets the option here, and a question made from its description and arguments. A list of interruptions
+//! precedes the question.
 
-use std::io::{IsTerminal as _, stderr, stdin};
+use std::{
+    io::{IsTerminal as _, stderr, stdin},
+    sync::OnceLock,
+};
 
 use clap::{Arg, ArgAction, Command};
+use photon_client::{
+    interruptions::{Announcer, Outage},
+    reporter::Reporter,
+};
 use photon_runtime::operator::{self, Misuse, NonInteractive};
 
 use crate::{
@@ -15,6 +23,10 @@ use crate::{
 };
 
 const ADDED_YES: &str = "added_yes";
+/// The commands that call [`ask_deferred`] once they have listed their interruptions.
+const DEFERRING: [&str; 3] = ["lb member remove", "net address-group remove", "net group disallow"];
+
+static DEFERRED: OnceLock<String> = OnceLock::new();
 
 pub(crate) fn is_interactive() -> bool {
     stdin().is_terminal() && stderr().is_terminal()
@@ -66,5 +78,22 @@ pub(crate) fn ask_for(invocation: &Invocation<'_>) -> Result<(), Misuse> {
     }
     let separator = if subjects.is_empty() { "" } else { ": " };
     let action = format!("{summary}{separator}{}.", subjects.join(" "));
-    confirm(&action, invocation.has(ADDED_YES), NonInteractive::Done)
+    let yes = invocation.has(ADDED_YES);
+    if !yes && DEFERRING.contains(&invocation.path.as_str()) {
+        DEFERRED.get_or_init(|| action);
+        return Ok(());
+    }
+    confirm(&action, yes, NonInteractive::Done)
+}
+
+/// Asks the question that [`ask_for`] has put off, if there is one.
+pub(crate) fn ask_deferred() -> Result<(), Misuse> {
+    DEFERRED.get().map_or(Ok(()), |action| confirm(action, false, NonInteractive::Done))
+}
+
+/// Prints the sites that depend on a `bucket` or a `zone`.
+pub(crate) async fn announce_deletion(announcer: &Announcer, kind: &str, name: &str) {
+    let outage = Outage::deletion(kind, name);
+    let project = selection::project().unwrap_or_default();
+    Box::pin(announcer.announce(vec![outage.into()], &project, &Reporter::Terminal)).await;
 }

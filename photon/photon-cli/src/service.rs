@@ -17,6 +17,10 @@ pub(crate) use photon_client::{
     syntax::addresses,
     translation::{Translation, name_or_id},
 };
+use photon_client::{
+    interruptions::{self, Announcer, Call},
+    reporter::Reporter,
+};
 use photon_runtime::{operator::with_progress, output::Output};
 use tokio::time::timeout;
 use tonic::{Request, Status};
@@ -38,6 +42,10 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) trait Service {
     /// Maps the API's terms to the command line's.
     const TRANSLATION: Translation;
+    /// The service that assesses this client's calls.
+    const ASSESSOR: interruptions::Service;
+
+    fn announcer(&self) -> &Announcer;
 
     /// Wraps `message` in a request with this command's deadline.
     fn request<T>(&self, message: T) -> Request<T>;
@@ -73,6 +81,22 @@ impl<S: Service> Session<S> {
     /// Wraps `message` in a request with this command's deadline.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         self.client.request(message)
+    }
+
+    /// Prints what a call to `Service/Method` will interrupt, if anything.
+    pub(crate) async fn announce(&self, method: &str, request: &impl prost::Message) {
+        self.announce_all(vec![self.call(method, request)]).await;
+    }
+
+    /// Like [`Self::announce`], for the calls of a command that makes several.
+    pub(crate) async fn announce_all(&self, calls: Vec<Call>) {
+        let announcer = self.client.announcer();
+        Box::pin(announcer.announce(vec![calls.into()], &self.project, &Reporter::Terminal)).await;
+    }
+
+    #[expect(clippy::unused_self, reason = "the session's type selects the service")]
+    pub(crate) fn call(&self, method: &str, request: &impl prost::Message) -> Call {
+        S::ASSESSOR.call(method, request)
     }
 
     pub(crate) fn project(&self) -> String {

@@ -32,6 +32,7 @@ pub(crate) mod transfer;
 pub(crate) mod usage;
 mod volume;
 
+use photon_client::interruptions::{self, Announcer};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
@@ -243,6 +244,11 @@ impl Session {
 
 impl service::Service for PlasmaVmc {
     const TRANSLATION: service::Translation = errors::TRANSLATION;
+    const ASSESSOR: interruptions::Service = interruptions::Service::PlasmaVmc;
+
+    fn announcer(&self) -> &Announcer {
+        &self.announcer
+    }
 
     fn request<T>(&self, message: T) -> tonic::Request<T> {
         // Calls the inherent method, not this one.

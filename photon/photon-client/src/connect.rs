@@ -46,10 +46,11 @@ pub use self::{plasmavmc::PlasmaVmc, prismnet::PrismNet};
 use crate::{
     context::{self, Context},
     failure::Misuse,
+    interruptions::{Announcer, Service},
 };
 
 /// The largest accepted response message. Zone exports are streamed in smaller chunks.
-const RESPONSE_BYTES_MAX: usize = 16 << 20;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 /// A connection that sends the caller's token with every call.
 pub type AuthChannel = InterceptedService<Channel, BearerToken>;
@@ -61,6 +62,7 @@ pub struct Credentials(ClientTls);
 /// FlashDNS's control API.
 #[derive(Clone, Debug)]
 pub struct FlashDns {
+    pub announcer: Announcer,
     channel: AuthChannel,
     timeout: Duration,
 }
@@ -81,6 +83,7 @@ pub struct LightningStor {
 #[derive(Clone, Debug)]
 pub struct FiberLb {
     pub channel: AuthChannel,
+    pub announcer: Announcer,
     timeout: Duration,
 }
 
@@ -166,7 +169,7 @@ impl FlashDns {
         let endpoint =
             require_endpoint(context.flashdns_endpoint.as_deref(), "FlashDNS", "--flashdns-endpoint")?;
         let channel = failover::open_channel(context, endpoint)?;
-        Ok(Self { channel, timeout: Duration::from_secs(timeout_s) })
+        Ok(Self { announcer: Announcer::new(context), channel, timeout: Duration::from_secs(timeout_s) })
     }
 
     pub fn zones(&self) -> ZonesClient<AuthChannel> {
@@ -321,7 +324,8 @@ impl FiberLb {
         let endpoint =
             require_endpoint(context.fiberlb_endpoint.as_deref(), "FiberLB", "--fiberlb-endpoint")?;
         let channel = failover::open_channel(context, endpoint)?;
-        Ok(Self { channel, timeout: Duration::from_secs(timeout_s) })
+        let announcer = Announcer::with_channel(context, Service::FiberLb, &channel);
+        Ok(Self { channel, announcer, timeout: Duration::from_secs(timeout_s) })
     }
 
     pub fn load_balancers(&self) -> LoadBalancersClient<AuthChannel> {

@@ -9,6 +9,7 @@ pub mod dns;
 pub mod duration;
 pub mod failure;
 pub mod images_key;
+pub mod interruptions;
 pub mod operations;
 pub mod outcome;
 pub mod pages;

@@ -109,6 +109,9 @@ export class User {
     this.dialog = page.getByRole("dialog");
     /** The command of the form that was submitted last. */
     this.lastCommand = "";
+    this.question = page.getByRole("alertdialog");
+    /** The interruptions that the last `act` has accepted. */
+    this.interruptions = /** @type {string[]} */ ([]);
     this.pendingRequests = new Set();
     page.on("request", (request) => this.pendingRequests.add(request));
     page.on("requestfinished", (request) => this.pendingRequests.delete(request));
@@ -279,9 +282,17 @@ export class User {
   async act(label, input, row) {
     await this.open(label, input, row);
     await this.submit();
-    await this.page.waitForFunction(
-      () => document.querySelector("dialog :is(.error, .bad)") || !document.querySelector("dialog form, .tasks progress"),
-    );
+    this.interruptions = [];
+    for (;;) {
+      await this.page.waitForFunction(
+        () =>
+          document.querySelector("[role=alertdialog], dialog :is(.error, .bad)") ||
+          !document.querySelector("dialog form, .tasks progress"),
+      );
+      if (!(await this.question.isVisible())) break;
+      this.interruptions.push(...(await this.question.getByRole("listitem").allInnerTexts()));
+      await this.question.getByRole("button", { name: "Continue" }).click();
+    }
     assert.deepEqual(await this.dialog.locator(".error, .bad").allInnerTexts(), [], label);
     assert.match(await this.page.locator(".tasks [role=status]").innerText(), /^done/);
     const results = await this.dialog.locator("figure code").allInnerTexts();

@@ -17,6 +17,7 @@ mod error;
 mod expiring;
 mod guard;
 mod images;
+mod interruptions;
 mod listener;
 mod login;
 mod project_files;
@@ -112,6 +113,7 @@ fn router(app: App) -> Router {
         .route("/downloads", post(s3::create_download))
         .route("/downloads/{code}", get(s3::download))
         .route("/images", post(images::upload))
+        .route("/interruptions", post(interruptions::list))
         .route("/project-files", post(project_files::list))
         .route("/terminal", get(terminal::open))
         .route_layer(middleware::from_fn(guard::same_origin))

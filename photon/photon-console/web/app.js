@@ -28,7 +28,7 @@ import { projects } from "./pages/projects.js";
 import { search } from "./pages/search.js";
 import { objectStorage } from "./pages/storage.js";
 import { users } from "./pages/users.js";
-import { Dialog } from "./ui/dialog.js";
+import { Dialog, Question } from "./ui/dialog.js";
 import { fileBanner, fileOf, useProjectFiles } from "./ui/files.js";
 import { useLive } from "./ui/live.js";
 import { taskList } from "./ui/tasks.js";
@@ -194,6 +194,7 @@ function Frame() {
     <main class="stack" tabindex="-1"><${SectionPage} key=${[state.project, id, parameters.id].join()} id=${id} /></main>
     ${taskList()}
     ${state.action && html`<${Dialog} key=${state.action} action=${state.action} />`}
+    ${state.question && html`<${Question} key=${state.question} ...${state.question} />`}
   </div>`;
 }
 

@@ -1,11 +1,15 @@
 //! Validates a plan: each service runs its calls as a dry run, so the rules and quotas are the services' own.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
+use std::{
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    mem,
+};
 
 use anyhow::{Context as _, Result, ensure};
 use photon_records::declarations::{
     Checker,
-    v1::{self, CheckCallRequest, CheckCallResponse, Declaration},
+    interruptions::{self, Collector, DryRuns},
+    v1::{self, CheckCallRequest, CheckCallResponse, Declaration, Inquiry},
 };
 use photon_runtime::advice::ErrorDetail;
 use serde_json::{Value, json};
@@ -27,11 +31,12 @@ use crate::{
     wire::{self, Service},
 };
 
-/// Validates all steps, and removes the updates that only spell the current values differently.
+/// Validates all steps, adds their interruptions, and removes the updates that only spell the current values differently.
 pub(crate) async fn check(plan: &mut Plan<'_>, cloud: &Cloud) -> Result<()> {
     let mut dry_run = DryRun::new(cloud);
     let mut secrets = Secrets::new();
     let mut is_needed = Vec::new();
+    let mut interruptions = Vec::new();
     for observed in &plan.takeovers {
         let result = Box::pin(dry_run.rename(observed)).await;
         result.with_context(|| format!("cannot rename {}; nothing was changed", observed.resource.id))?;
@@ -40,10 +45,15 @@ pub(crate) async fn check(plan: &mut Plan<'_>, cloud: &Cloud) -> Result<()> {
         let job = Job { plan, step, secrets: &secrets };
         let result = Box::pin(dry_run.step(&job)).await;
         let responses = excuse_vanished(result, step).map_err(|error| locate(error, plan, step))?;
+        let found = Box::pin(mem::take(&mut dry_run.collector).finish(&mut dry_run)).await;
+        interruptions.push(step.merge_interruptions(found));
         is_needed.push(!changes_nothing(step, &responses));
         if step.resource.id.kind == "access-key" && step.action == Action::Create {
             secrets.insert(step.resource.id.name.clone(), calls::credentials(&responses));
         }
+    }
+    for (step, found) in plan.steps.iter_mut().zip(interruptions) {
+        step.interruptions = found;
     }
     let mut is_needed = is_needed.into_iter();
     plan.steps.retain(|_| is_needed.next().unwrap_or(true));
@@ -93,6 +103,25 @@ struct DryRun<'a> {
     reconnected: BTreeSet<String>,
     /// FlareDB's budget, with the usage after the steps so far.
     budget: Value,
+    /// The interruptions of the current step.
+    collector: Collector,
+}
+
+impl DryRuns for DryRun<'_> {
+    async fn send(
+        &mut self,
+        service: interruptions::Service,
+        request: CheckCallRequest,
+    ) -> Result<Option<CheckCallResponse>, Status> {
+        let service =
+            if service == interruptions::Service::PrismNet { Service::PrismNet } else { Service::FiberLb };
+        if !self.cloud.has(service) {
+            return Ok(None);
+        }
+        let result = self.exchange(service, request).await;
+        let unavailable = |error: anyhow::Error| Status::unavailable(error.to_string());
+        result.map(Some).map_err(|error| error.downcast().unwrap_or_else(unavailable))
+    }
 }
 
 impl<'a> DryRun<'a> {
@@ -103,6 +132,7 @@ impl<'a> DryRun<'a> {
             planned: Vec::new(),
             reconnected: BTreeSet::new(),
             budget: Value::Null,
+            collector: Collector::default(),
         }
     }
 
@@ -125,6 +155,9 @@ impl<'a> DryRun<'a> {
             secret_file::path(job.plan.file, &step.resource.id).filter(|_| step.action != Action::Update)
         {
             secret_file::ensure_free(&path, step.current.map(|current| current.row["id"].text()))?;
+        }
+        if step.action == Action::Delete && ["bucket", "zone"].contains(&kind.name) {
+            self.collector = Collector::with_outages(vec![v1::Outage::deletion(kind.name, job.name())]);
         }
         let mut responses = Vec::new();
         for mut call in job.calls()? {
@@ -182,13 +215,27 @@ impl<'a> DryRun<'a> {
         let mut encoded = v1::Call::default();
         encoded.method = wire::path(&method);
         encoded.request = self.cloud.encode(&method, call.request)?;
+        let assessor = interruptions::Service::of_path(&encoded.method);
+        let mut collector = mem::take(&mut self.collector);
+        let inquiry: Option<Inquiry> = match assessor {
+            Some(_) => Some(Box::pin(collector.inquiry(self, &encoded)).await),
+            None => None,
+        };
         let mut request = CheckCallRequest::from(encoded);
         request.declaration = declaration;
-        let response = self.send(call.service, request).await?;
+        request.inquiry = inquiry;
+        let mut response = self.exchange(call.service, request).await?;
         response.status()?;
+        // A creation takes nothing away, so an older service's silence about it is no news.
+        if let Some(assessor) =
+            assessor.filter(|_| response.assessment.is_some() || !call.method.starts_with("Create"))
+        {
+            collector.add(assessor, &mut response);
+        }
+        self.collector = collector;
         for forwarded in response.network_calls {
             let is_deletion = forwarded.method.ends_with("/DeletePort");
-            match self.send(Service::PrismNet, forwarded.into()).await?.status() {
+            match self.exchange(Service::PrismNet, forwarded.into()).await?.status() {
                 Err(status) if is_deletion && status.code() == Code::NotFound => {}
                 result => result?,
             }
@@ -196,8 +243,15 @@ impl<'a> DryRun<'a> {
         wire::decode(method.output(), &response.response)
     }
 
-    async fn send(&mut self, service: Service, mut request: CheckCallRequest) -> Result<CheckCallResponse> {
+    async fn exchange(
+        &mut self,
+        service: Service,
+        mut request: CheckCallRequest,
+    ) -> Result<CheckCallResponse> {
         let limit = self.cloud.timeout();
+        if let Some(inquiry) = &mut request.inquiry {
+            inquiry.expects_instances = self.planned.iter().any(|entry| entry.starts_with("instance/"));
+        }
         let exchange = async {
             let (stream, sent_count) = match self.streams.entry(service) {
                 Entry::Occupied(entry) => entry.into_mut(),

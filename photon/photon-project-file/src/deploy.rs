@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use photon_client::{failure::Misuse, translation::shell_quote};
+use photon_client::{failure::Misuse, interruptions, reporter::Reporter, translation::shell_quote};
 use photon_runtime::output::{Output, line, remark};
 use tonic::{Code, Status};
 
@@ -73,6 +73,8 @@ fn show(plan: &Plan<'_>, is_validated: bool, cloud: &Cloud, output: Output) -> R
         Output::Table => report::text(plan, &cloud.project.name, &fingerprint),
         Output::Json => format!("{:#}", report::json(plan, &fingerprint, is_validated)),
     })?;
+    let found: Vec<_> = plan.steps.iter().flat_map(|step| step.interruptions.clone()).collect();
+    interruptions::report(&found, &cloud.project.id, &Reporter::Terminal);
     Ok(fingerprint)
 }
 

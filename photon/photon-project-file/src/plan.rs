@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use photon_client::failure::Misuse;
 use photon_records::declarations::digest;
+use photon_records::declarations::v1::Interruption;
 use serde_json::{Value, json};
 use tonic::Status;
 
@@ -84,6 +85,8 @@ pub(crate) struct Step<'a> {
     pub(crate) is_check: bool,
     /// The load balancers that cannot serve, for a while or for good.
     pub(crate) interrupts: BTreeSet<String>,
+    /// The services' answers. They depend on health checks, so they are not part of the plan's ID.
+    pub(crate) interruptions: Vec<Interruption>,
     pub(crate) notes: Vec<String>,
 }
 
@@ -100,6 +103,7 @@ impl<'a> Step<'a> {
             drains: false,
             is_check: false,
             interrupts: BTreeSet::new(),
+            interruptions: Vec::new(),
             notes: Vec::new(),
         }
     }

@@ -1,5 +1,6 @@
 //! Shows a plan. Content is named but never shown, since it may be secret.
 
+use photon_records::declarations::v1::Interruption;
 use photon_runtime::output::printable;
 use serde_json::{Value, json};
 
@@ -92,6 +93,10 @@ pub(crate) fn text(plan: &Plan<'_>, project: &str, fingerprint: &str) -> String 
     lines.join("\n")
 }
 
+fn interruption(Interruption { kind, name, project, reason, .. }: &Interruption) -> Value {
+    json!({ "kind": kind, "name": name, "project_name": project, "reason": reason })
+}
+
 pub(crate) fn json(plan: &Plan<'_>, fingerprint: &str, is_validated: bool) -> Value {
     let steps = plan.steps.iter().map(|step| {
         let changes =
@@ -104,6 +109,7 @@ pub(crate) fn json(plan: &Plan<'_>, fingerprint: &str, is_validated: bool) -> Va
             "rebuilds": has_effect(step, Effect::Rebuild),
             "loses": step.loss,
             "interrupts": step.interrupts,
+            "interruptions": step.interruptions.iter().map(interruption).collect::<Value>(),
             "changes": changes.collect::<Value>(),
             "notes": step.notes,
         })

@@ -60,6 +60,12 @@ pub(crate) fn supervisor_pid(paths: &Paths) -> Option<Pid> {
 }
 
 impl Down {
+    /// Returns the key by which the roster knows the node, if its instances will stop with it.
+    pub fn departing_key(&self) -> Option<String> {
+        let paths = Paths::find(self.data.as_deref()).ok().filter(|_| !self.keep_guests)?;
+        paths.credential_store().keys().ok()?.remove(photon_cluster::credentials::NODE_KEY)
+    }
+
     /// Stops the node, waits until it has stopped, and returns a message for the user.
     ///
     /// # Errors

@@ -24,6 +24,7 @@ mod instance_keys;
 mod instance_lists;
 mod instances;
 mod interfaces;
+mod interruptions;
 mod key_pairs;
 mod nodes;
 mod operations;

@@ -11,6 +11,7 @@ mod floating_ips;
 mod flows;
 mod groups;
 mod hosts;
+mod interruptions;
 mod members;
 mod networks;
 pub(crate) mod neutron;

@@ -9,6 +9,7 @@ mod access;
 mod blockers;
 mod forwards;
 mod hosts;
+mod interruptions;
 mod lans;
 mod missing_routes;
 mod probe;
@@ -27,6 +28,7 @@ use self::{
     probe::{Probe, add_placeholder},
 };
 pub(crate) use self::{
+    interruptions::Comparison,
     probe::Traffic,
     trace::{NodeTrace, TunnelHop},
     view::TenantView,

@@ -1,12 +1,12 @@
 //! Builds the response of `ListResources`.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use metadata_store::{LazyStore, MetadataStore as _, Record, StoreError};
 use tonic::{Request, Status};
 
 use super::{
-    Mark, ResourceKind,
+    Assessor, Mark, ResourceKind,
     marks::{self, WHOLE_RECORD},
     v1::{ListResourcesRequest, ListResourcesResponse, Resource},
 };
@@ -18,6 +18,11 @@ const PART_BYTES: usize = 1 << 20;
 pub trait Lister: Send + Sync + 'static {
     /// Authorizes the request, and lists the project's resources.
     async fn list_resources(&self, request: Request<ListResourcesRequest>) -> Result<Listing, Status>;
+
+    /// Authorizes the caller of a dry run, and returns the run's assessor if the service has one.
+    fn assessor(self: Arc<Self>, _request: &Request<()>) -> Result<Option<Box<dyn Assessor>>, Status> {
+        Ok(None)
+    }
 }
 
 /// A project's resources in one service.

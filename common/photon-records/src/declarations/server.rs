@@ -24,15 +24,16 @@ use tonic::{Request, Response, Status, Streaming, body::Body, metadata::Metadata
 use tracing::Instrument as _;
 
 use super::{
-    HEADER, Lister, PATH_PREFIX, Schema,
+    Assessor, HEADER, Lister, PATH_PREFIX, RecordChange, Schema,
+    assessment::RecordingStore,
     dry_run::DryRun,
     reads::READS,
     scope::Scope,
     store::DeclaringStore,
     transfers,
     v1::{
-        CheckCallRequest, CheckCallResponse, Declaration, ListResourcesRequest, ListResourcesResponse,
-        SetDeclarationsRequest, SetDeclarationsResponse,
+        Assessment, CheckCallRequest, CheckCallResponse, Declaration, Inquiry, ListResourcesRequest,
+        ListResourcesResponse, SetDeclarationsRequest, SetDeclarationsResponse,
         declarations_server::{Declarations, DeclarationsServer},
     },
 };
@@ -173,6 +174,7 @@ impl Declarations for Api {
             api: self.clone(),
             head,
             requests,
+            assessor: None,
             overlay: Arc::new(Overlay::new(backend(&self.store)?, self.schema.namespace, DRY_RUN_BYTES_MAX)),
             dry_run: Arc::default(),
             _permit: permit,
@@ -193,6 +195,8 @@ struct Session {
     /// The stream's headers and extensions, which identify the caller of each call.
     head: http::Request<()>,
     requests: Streaming<CheckCallRequest>,
+    /// Created by the first inquiry.
+    assessor: Option<Box<dyn Assessor>>,
     overlay: Arc<dyn MetadataStore>,
     dry_run: Arc<Mutex<DryRun>>,
     _permit: BudgetPermit<BudgetKey>,
@@ -200,19 +204,52 @@ struct Session {
 
 impl Session {
     async fn next(&mut self) -> Result<Option<CheckCallResponse>, Status> {
-        let Some(request) = self.requests.message().await? else { return Ok(None) };
-        let result = self.check(request).await;
-        Ok(Some(self.dry_run.lock().finish_call(result)))
+        let Some(mut request) = self.requests.message().await? else { return Ok(None) };
+        let Some(inquiry) = request.inquiry.take() else {
+            let result = self.check(request, Arc::clone(&self.overlay)).await;
+            return Ok(Some(self.dry_run.lock().finish_call(result)));
+        };
+        let store = Arc::new(RecordingStore::new(Arc::clone(&self.overlay)));
+        let result = match request.call {
+            Some(_) => self.check(request, Arc::<RecordingStore>::clone(&store)).await,
+            None => Ok(Bytes::new()),
+        };
+        let is_accepted = result.is_ok();
+        let mut response = self.dry_run.lock().finish_call(result);
+        if is_accepted {
+            let failed = |status: Status| {
+                Some(Assessment { limitation: status.message().to_owned(), ..Assessment::default() })
+            };
+            response.assessment = self.assess(&store.take_changes(), inquiry).await.unwrap_or_else(failed);
+        }
+        Ok(Some(response))
     }
 
-    async fn check(&mut self, request: CheckCallRequest) -> Result<Bytes, Status> {
+    async fn assess(
+        &mut self,
+        changes: &[RecordChange],
+        inquiry: Inquiry,
+    ) -> Result<Option<Assessment>, Status> {
+        if self.assessor.is_none() {
+            let request = Request::from_http(self.head.clone());
+            self.assessor = Arc::clone(&self.api.lister).assessor(&request)?;
+        }
+        let Some(assessor) = &mut self.assessor else { return Ok(None) };
+        assessor.assess(&*self.overlay, changes, inquiry).await.map(Some)
+    }
+
+    async fn check(
+        &mut self,
+        request: CheckCallRequest,
+        store: Arc<dyn MetadataStore>,
+    ) -> Result<Bytes, Status> {
         self.dry_run.lock().plan(request.planned)?;
         let call = request.call.unwrap_or_default();
         let Some((method, rpc)) = self.api.rpcs.get(&call.method) else {
             return Err(Status::unimplemented(format!("{} has no dry run", quoted(&call.method))));
         };
         let declaration = request.declaration.unwrap_or_default();
-        let store = DeclaringStore::new(Arc::clone(&self.overlay), &self.api.schema, method, declaration)?;
+        let store = DeclaringStore::new(store, &self.api.schema, method, declaration)?;
         let scope = Scope {
             service_store: self.api.store.clone(),
             store: Arc::new(store),

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use metadata_store::{MetadataStore as _, Record, StoreError, decode};
 use photon_records::declarations::{
-    self, Lister, Listing, ResourceKind, Schema, digest, v1::ListResourcesRequest,
+    self, Assessor, Lister, Listing, ResourceKind, Schema, digest, v1::ListResourcesRequest,
 };
 use photon_runtime::{Action, GrpcServer};
 use tonic::{Request, Status};
 
-use super::{Api, Caller};
+use super::{Api, Caller, interruptions::SiteAssessor};
 use crate::{
     editor::EditError,
     metadata::{
@@ -64,6 +64,7 @@ const METHODS: &[(&str, &[&str])] = &[
     ("Members", &["CreateMember", "GetMember", "ListMembers", "UpdateMember", "DeleteMember"]),
     ("Policies", &["CreatePolicy", "GetPolicy", "ListPolicies", "UpdatePolicy", "DeletePolicy"]),
     ("AccessRules", &["CreateAccessRule", "ListAccessRules", "UpdateAccessRule", "DeleteAccessRule"]),
+    ("AddressPools", &["UpdateAddressPool", "ChangeAddressPool"]),
 ];
 
 impl Api {
@@ -95,6 +96,11 @@ impl Api {
 
 #[tonic::async_trait]
 impl Lister for Api {
+    fn assessor(self: Arc<Self>, request: &Request<()>) -> Result<Option<Box<dyn Assessor>>, Status> {
+        let caller = Caller::admit(request, Action::Read)?;
+        Ok(Some(Box::new(SiteAssessor::new(self, caller))))
+    }
+
     async fn list_resources(&self, request: Request<ListResourcesRequest>) -> Result<Listing, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let project = self.projects.resolve(&caller, &request.get_ref().project).await?;

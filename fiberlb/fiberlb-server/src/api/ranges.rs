@@ -155,7 +155,8 @@ impl Api {
         if !moved.is_empty() {
             response.warnings.extend(self.stale_references(&pool, &moved).await?);
         }
-        if !request.no_wait && !Placement::of_pool(name, &pool, &nodes).capable.is_empty() {
+        let waits = !request.no_wait && !photon_records::declarations::dry_run::is_active();
+        if waits && !Placement::of_pool(name, &pool, &nodes).capable.is_empty() {
             response.warnings.extend(self.wait_until_moved(&moved, started_at + SERVE_TIME_LIMIT).await?);
         }
         response.address_pool = Some(pool_to_proto(name.clone(), pool, version, Some(&nodes)));

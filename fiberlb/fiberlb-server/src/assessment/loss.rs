@@ -291,7 +291,7 @@ impl<'a> Predictor<'a> {
 
 /// Workers try another member after a failed connection. Datagrams and the kernel path depend on a health check,
 /// and a UDP check counts silence as success.
-fn avoids_silent_members(listener: &ListenerRecord, pool: &ServedPool<'_>) -> bool {
+pub(super) fn avoids_silent_members(listener: &ListenerRecord, pool: &ServedPool<'_>) -> bool {
     let retries = listener.protocol != ListenerProtocol::Udp && listener.kernel_path.is_none();
     retries || pool.record.enabled_monitor().is_some_and(|monitor| monitor.check != CheckRecord::UdpConnect)
 }

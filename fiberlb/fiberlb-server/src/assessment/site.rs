@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{argument, label};
 use crate::{
-    desired_state::DesiredPool,
+    desired_state::{DesiredPool, DesiredState},
     metadata::{
         access::AccessRuleRecord,
         handling::ActionRecord,
@@ -75,22 +75,7 @@ impl<'a> Site<'a> {
 
     /// The pools that get a listener's requests, including those of its auth servers.
     pub(super) fn pools_of(&self, listener: &ListenerRecord) -> Vec<ServedPool<'a>> {
-        let mut ids = BTreeSet::from_iter(listener.pool);
-        ids.extend(listener.handling.access_rules.iter().filter_map(AccessRuleRecord::auth_pool));
-        for policy in listener.handling.policies.iter().filter(|policy| policy.is_enabled) {
-            match &policy.action {
-                ActionRecord::Forward { pools, .. } => {
-                    ids.extend(pools.iter().filter(|share| share.weight > 0).map(|share| share.pool));
-                }
-                _ => ids.extend(policy.pools()),
-            }
-        }
-        let served = |id| {
-            let source = self.plan.source.pools.get(&id)?;
-            let record = source.record.as_ref().filter(|record| record.is_enabled)?;
-            Some(ServedPool { id, record, source })
-        };
-        ids.into_iter().filter_map(served).collect()
+        routed_pools(listener).into_iter().filter_map(|id| ServedPool::new(&self.plan.source, id)).collect()
     }
 
     /// The served pools of all listeners, each once.
@@ -115,7 +100,29 @@ impl<'a> Site<'a> {
     }
 }
 
-impl ServedPool<'_> {
+/// The pools that a listener sends requests to, whether or not they are enabled.
+pub(super) fn routed_pools(listener: &ListenerRecord) -> BTreeSet<Uuid> {
+    let mut ids = BTreeSet::from_iter(listener.pool);
+    ids.extend(listener.handling.access_rules.iter().filter_map(AccessRuleRecord::auth_pool));
+    for policy in listener.handling.policies.iter().filter(|policy| policy.is_enabled) {
+        match &policy.action {
+            ActionRecord::Forward { pools, .. } => {
+                ids.extend(pools.iter().filter(|share| share.weight > 0).map(|share| share.pool));
+            }
+            _ => ids.extend(policy.pools()),
+        }
+    }
+    ids
+}
+
+impl<'a> ServedPool<'a> {
+    /// `None` if the pool is missing or disabled.
+    pub(super) fn new(state: &'a DesiredState, id: Uuid) -> Option<Self> {
+        let source = state.pools.get(&id)?;
+        let record = source.record.as_ref().filter(|record| record.is_enabled)?;
+        Some(Self { id, record, source })
+    }
+
     pub(super) fn name(&self) -> String {
         label(&self.record.name, self.id)
     }

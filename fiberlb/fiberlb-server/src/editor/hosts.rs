@@ -227,8 +227,12 @@ impl Transaction<'_, '_> {
         let (members, versions) = self.stored_members(sync.pool).await?;
         let owned = || members.iter().filter(|(address, member)| sync.host.owns(**address, member));
         for (address, _) in owned().filter(|(address, _)| !sync.addresses.contains(address)) {
-            self.usage.release(Kind::Member, 1);
-            self.records.delete(keys::member(self.project, sync.pool, *address), versions[address]);
+            let key = keys::member(self.project, sync.pool, *address);
+            // An update of a site may have made it a member of its own.
+            if !self.records.writes(&key) {
+                self.usage.release(Kind::Member, 1);
+                self.records.delete(key, versions[address]);
+            }
         }
         let template = sync.host.template_in(&members);
         let mut rejection = None;

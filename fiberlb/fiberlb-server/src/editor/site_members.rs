@@ -1,6 +1,6 @@
 //! Changes the pool of a site, and replaces all its members in the same commit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::BTreeMap, net::SocketAddr};
 
 use fiberlb_proto::v1::{MemberGroup, MemberHost, PoolSpec, SiteDefinition, SiteMembers};
 use metadata_store::Version;
@@ -8,13 +8,15 @@ use uuid::Uuid;
 
 use super::{Change as _, EditError, UpdatePool, sites::precondition, transaction::Transaction};
 use crate::{
+    cloud::membership,
     metadata::{
         keys::{self, Kind},
-        networks::HostRecord,
         records::{MemberRecord, PoolRecord},
     },
     resolver, spec,
 };
+
+type Members = BTreeMap<SocketAddr, MemberRecord>;
 
 /// Adds the changes that give a pool exactly the groups, host names and bucket of `members`.
 fn with_differences(mut spec: PoolSpec, pool: &PoolRecord, members: &SiteMembers) -> PoolSpec {
@@ -66,63 +68,100 @@ impl Transaction<'_, '_> {
         let (_, previous): (_, PoolRecord) = self.object(Kind::Pool, id).await?;
         self.ensure_pool_not_deleting(id, &previous)?;
         let mut spec = spec::site::pool(definition)?;
+        let mut singles = Members::new();
         if let Some(members) = members {
             spec = with_differences(spec, &previous, members);
+            singles = self.resolve_single_members(id, members).await?;
+            self.detach_members(id, &singles, &spec).await?;
         }
         let record = Box::pin(UpdatePool { id, spec: &spec, expected: Version::ABSENT }.decide(self)).await?;
-        if let Some(members) = members {
-            let new_hosts =
-                record.hosts.iter().filter(|host| previous.hosts.iter().all(|old| !old.is_same(host)));
-            self.replace_single_members(id, members, new_hosts.collect()).await?;
+        if members.is_some() {
+            Box::pin(self.replace_single_members(id, singles, &previous, &record)).await?;
             self.ensure_no_new_loops(record.balancer).await?;
         }
         Ok(previous.bucket.is_none() && record.bucket.is_some())
+    }
+
+    async fn resolve_single_members(
+        &mut self,
+        pool: Uuid,
+        members: &SiteMembers,
+    ) -> Result<Members, EditError> {
+        let mut singles = Members::new();
+        for (index, spec) in members.members.iter().enumerate() {
+            let resolved = Box::pin(self.resolve_member(pool, spec, self.privileges)).await;
+            let (address, record) = resolved.map_err(|error| error.within("members", index))?;
+            if singles.insert(address, record).is_some() {
+                return Err(EditError::MemberExists { address });
+            }
+        }
+        Ok(singles)
+    }
+
+    /// Takes the members that stay as `singles` out of the groups and host names that `spec` removes.
+    async fn detach_members(
+        &mut self,
+        pool: Uuid,
+        singles: &Members,
+        spec: &PoolSpec,
+    ) -> Result<(), EditError> {
+        for (address, version, member) in self.editor.members(self.project, pool).await? {
+            let Some(single) = singles.get(&address) else { continue };
+            let port = u32::from(address.port());
+            let group = member.guest.and_then(|guest| guest.group).map(|id| id.to_string());
+            let mut groups = spec.remove_groups.iter().filter(|removed| removed.protocol_port == port);
+            let mut hosts = spec.remove_hosts.iter().filter(|removed| removed.protocol_port == port);
+            if groups.any(|removed| Some(&removed.group) == group.as_ref())
+                || hosts.any(|removed| Some(&removed.host) == member.host.as_ref())
+            {
+                let MemberRecord { guest, origin, is_restricted, .. } = single.clone();
+                let member = MemberRecord { guest, origin, is_restricted, host: None, ..member };
+                self.records.replace(keys::member(self.project, pool, address), version, &member)?;
+            }
+        }
+        Ok(())
     }
 
     /// An address that the pool has already keeps its member, with its settings and its health.
     async fn replace_single_members(
         &mut self,
         pool: Uuid,
-        members: &SiteMembers,
-        new_hosts: Vec<&HostRecord>,
+        singles: Members,
+        previous: &PoolRecord,
+        record: &PoolRecord,
     ) -> Result<(), EditError> {
         self.guards_usage = true;
-        let current = self.editor.members(self.project, pool).await?;
-        let mut desired = BTreeSet::new();
-        for (index, spec) in members.members.iter().enumerate() {
-            let resolved = Box::pin(self.resolve_member(pool, spec, self.privileges)).await;
-            let (address, record) = resolved.map_err(|error| error.within("members", index))?;
-            if !desired.insert(address) {
-                return Err(EditError::MemberExists { address });
-            }
-            if current.iter().all(|(other, ..)| *other != address) {
-                self.insert_member(pool, address, record)?;
-            } else if self.records.writes(&keys::member(self.project, pool, address)) {
-                return Err(precondition(format!(
-                    "{address} is a member through a group or a host name that this change removes; keep that"
-                )));
-            }
+        let (current, versions) = self.stored_members(pool).await?;
+        let (leaving, staying): (Members, Members) = current
+            .into_iter()
+            .partition(|(address, member)| is_single(member) && !singles.contains_key(address));
+        for (address, member) in singles.into_iter().filter(|(address, _)| !staying.contains_key(address)) {
+            self.insert_member(pool, address, member)?;
         }
         let mut hosts_by_address = BTreeMap::new();
-        for host in new_hosts {
+        for host in record.hosts.iter().filter(|host| previous.hosts.iter().all(|old| !old.is_same(host))) {
             let addresses = resolver::resolve(self.project, host).await.unwrap_or_default();
             hosts_by_address.extend(addresses.into_iter().map(|address| (address, &host.name)));
         }
-        for (address, version, member) in current {
+        let mut grouped = BTreeMap::new();
+        if !leaving.is_empty() && !record.groups.is_empty() {
+            grouped = membership::changes(self.cloud, self.project, &record.groups, &staying).await?;
+        }
+        for (address, member) in leaving {
             let key = keys::member(self.project, pool, address);
-            if !is_single(&member) || desired.contains(&address) || self.records.writes(&key) {
+            if self.records.writes(&key) {
                 continue;
             }
-            if let Some(host) = hosts_by_address.get(&address) {
-                self.records.replace(
-                    key,
-                    version,
-                    &MemberRecord { host: Some((*host).clone()), ..member },
-                )?;
-            } else {
-                self.usage.release(Kind::Member, 1);
-                self.records.delete(key, version);
-            }
+            let successor = match (hosts_by_address.get(&address), grouped.remove(&address).flatten()) {
+                (Some(host), _) => MemberRecord { host: Some((*host).clone()), ..member },
+                (None, Some(follower)) => MemberRecord { guest: follower.guest, origin: None, ..member },
+                (None, None) => {
+                    self.usage.release(Kind::Member, 1);
+                    self.records.delete(key, versions[&address]);
+                    continue;
+                }
+            };
+            self.records.replace(key, versions[&address], &successor)?;
         }
         Ok(())
     }

@@ -367,6 +367,7 @@ async fn update(
 }
 
 async fn delete(client: &FlashDns, zone: &str, yes: bool, force: bool, if_version: u64) -> Result<()> {
+    question::announce_deletion(&client.announcer, "zone", &absolute(zone)).await;
     if !yes && question::is_interactive() {
         let v1::Zone { name, record_sets, .. } = get(client, zone).await?.into_inner();
         if !display::prompt_yes_no(&format!("{name} has {record_sets} record sets. Delete it?"))? {

@@ -198,6 +198,7 @@ async fn update(options: Update, session: &Session) -> Result<()> {
     if range.is_none() && interface.is_none() && !all_nodes && !release_previous {
         let requests_all_nodes = nodes.nodes.is_empty();
         let request = UpdateAddressPoolRequest { name: pool.clone(), machines: nodes.nodes };
+        session.announce("AddressPools/UpdateAddressPool", &request).await;
         let address_pool =
             check_response(pools.update_address_pool(session.request(request)).await, failure)?;
         warn_of_fixed_nodes(&address_pool, requests_all_nodes);
@@ -215,6 +216,7 @@ async fn update(options: Update, session: &Session) -> Result<()> {
         release_previous,
         no_wait: wait.no_wait,
     };
+    session.announce("AddressPools/ChangeAddressPool", &request).await;
     let mut remaining = u32::MAX;
     loop {
         let response = pools.change_address_pool(session.request(request.clone())).await;

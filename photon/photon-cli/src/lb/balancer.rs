@@ -305,6 +305,7 @@ pub(super) async fn update(args: Update, session: &Session) -> Result<()> {
         spec: Some(spec),
         expected_version: write_options.if_version,
     };
+    session.announce("LoadBalancers/UpdateLoadBalancer", &request).await;
     let response = session.client.load_balancers().update_load_balancer(session.request(request)).await;
     let updated_balancer = check_response(response, || format!("load balancer {balancer} was not changed"))?;
     report_warnings(&updated_balancer);

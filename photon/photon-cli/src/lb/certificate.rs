@@ -270,6 +270,7 @@ async fn update(args: Update, session: &Session) -> Result<()> {
         spec: Some(CertificateSpec { name, description, ..files }),
         expected_version: write_options.if_version,
     };
+    session.announce("Certificates/UpdateCertificate", &request).await;
     let response = session.client.certificates().update_certificate(session.request(request)).await;
     let certificate = check_response(response, || format!("certificate {name_or_id} was not changed"))?;
     session.wait_until_applied(certificate.version, &write_options.wait).await?;

@@ -2,6 +2,7 @@
 //! client.
 
 use fiberlb_proto::v1::AwaitVersionRequest;
+use photon_client::interruptions::{self, Announcer};
 use tonic::{Request, Status};
 
 use crate::{
@@ -125,6 +126,11 @@ const LIST_HINTS: [(&str, &str); 9] = [
 
 impl Service for FiberLb {
     const TRANSLATION: Translation = TRANSLATION;
+    const ASSESSOR: interruptions::Service = interruptions::Service::FiberLb;
+
+    fn announcer(&self) -> &Announcer {
+        &self.announcer
+    }
 
     fn request<T>(&self, message: T) -> Request<T> {
         // Calls the inherent method, so this does not recurse.

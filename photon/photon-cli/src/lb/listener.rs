@@ -39,7 +39,7 @@ pub(super) enum ListenerCommand {
         #[arg(default_value = "", hide_default_value = true)]
         balancer: String,
     },
-    /// Update a listener. Open connections are kept.
+    /// Update a listener. Open connections are kept, unless their clients must be verified again.
     Update(Update),
     /// Delete a listener. Asks for confirmation on a terminal.
     Delete {
@@ -192,10 +192,11 @@ pub(super) async fn run(command: ListenerCommand, session: &Session) -> Result<(
         }
         ListenerCommand::Update(args) => update(args, session).await,
         ListenerCommand::Delete { listener, yes, write_options } => {
-            confirm(&format!("This deletes listener {listener}."), yes, NonInteractive::Done)?;
             let project = session.project();
             let expected_version = write_options.if_version;
             let request = DeleteListenerRequest { project, listener: listener.clone(), expected_version };
+            session.announce("Listeners/DeleteListener", &request).await;
+            confirm(&format!("This deletes listener {listener}."), yes, NonInteractive::Done)?;
             let response = session.client.listeners().delete_listener(session.request(request)).await;
             let response = check_response(response, || format!("listener {listener} was not deleted"))?;
             session.wait_until_applied(response.version, &write_options.wait).await?;
@@ -284,6 +285,7 @@ async fn update(Update { listener, mut settings, change }: Update, session: &Ses
         spec: Some(spec),
         expected_version,
     };
+    session.announce("Listeners/UpdateListener", &request).await;
     let response = session.client.listeners().update_listener(session.request(request)).await;
     let listener = check_response(response, error_context)?;
     report_dropped("--host", &before.host_names, &listener.host_names);

@@ -9,6 +9,7 @@ use fiberlb_proto::v1::{
     MemberHost, MemberHostUpdate, MemberSpec, PoolSpec, SetMemberDrainRequest, UpdateMemberRequest,
     UpdatePoolRequest,
 };
+use photon_client::interruptions::Call;
 use photon_runtime::output::remark;
 use tonic::Status;
 
@@ -19,7 +20,7 @@ use super::{
     rows::MemberRow,
     target::{self, Target},
 };
-use crate::{convention::duration, failure::Misuse, outcome::report};
+use crate::{convention::duration, failure::Misuse, outcome::report, question};
 
 /// Subcommands for members.
 #[derive(Debug, Subcommand)]
@@ -145,6 +146,7 @@ pub(super) async fn run(command: MemberCommand, session: &Session) -> Result<()>
             let spec =
                 MemberSpec { weight, backup, admin_state_up, tls_server_name, ..MemberSpec::default() };
             let spec = with_monitor_address(spec, check_at);
+            announce_update(&pool, std::slice::from_ref(&member), &spec, session).await?;
             if let Ok(target @ Target::Host(..)) = Target::parse(&member)
                 && write_options.if_version == 0
                 && list_matching(&pool, &target, session).await?.len() != 1
@@ -344,6 +346,41 @@ async fn update_host(
     ensure_nodes_support(pool, wait, session).await
 }
 
+fn pool_request(pool: &str, spec: PoolSpec, session: &Session) -> UpdatePoolRequest {
+    UpdatePoolRequest {
+        project: session.project(),
+        pool: pool.to_owned(),
+        spec: Some(spec),
+        expected_version: 0,
+    }
+}
+
+/// Returns the call that gives a member, or all addresses of a host name, these settings.
+async fn update_call(pool: &str, member: &str, spec: &MemberSpec, session: &Session) -> Result<Call> {
+    if let Ok(target @ Target::Host(..)) = Target::parse(member) {
+        let spec =
+            PoolSpec { update_hosts: host_updates(target.host().as_slice(), spec), ..PoolSpec::default() };
+        return Ok(session.call("Pools/UpdatePool", &pool_request(pool, spec, session)));
+    }
+    let request = UpdateMemberRequest {
+        project: session.project(),
+        pool: pool.to_owned(),
+        member: resolve(pool, member, session).await?,
+        spec: Some(spec.clone()),
+        expected_version: 0,
+    };
+    Ok(session.call("Members/UpdateMember", &request))
+}
+
+async fn announce_update(pool: &str, members: &[String], spec: &MemberSpec, session: &Session) -> Result<()> {
+    let mut calls = Vec::new();
+    for member in members {
+        calls.push(update_call(pool, member, spec, session).await?);
+    }
+    session.announce_all(calls).await;
+    Ok(())
+}
+
 /// Adds, changes or removes groups, host names and buckets; returns the pool's new version.
 async fn change_groups(pool: &str, spec: PoolSpec, session: &Session) -> Result<u64> {
     if !spec.bucket.is_empty() {
@@ -352,12 +389,7 @@ async fn change_groups(pool: &str, spec: PoolSpec, session: &Session) -> Result<
     if !spec.update_hosts.is_empty() {
         session.ensure_server_knows("a setting of a host name").await?;
     }
-    let request = UpdatePoolRequest {
-        project: session.project(),
-        pool: pool.to_owned(),
-        spec: Some(spec),
-        expected_version: 0,
-    };
+    let request = pool_request(pool, spec, session);
     let response = session.client.pools().update_pool(session.request(request)).await;
     Ok(check_response(response, || format!("the members of pool {pool} were not changed"))?.version)
 }
@@ -386,11 +418,12 @@ async fn drain(
     session: &Session,
 ) -> Result<()> {
     let members = expand_hosts(&pool, members, session).await?;
+    let spec = MemberSpec { weight: Some(0), ..MemberSpec::default() };
+    announce_update(&pool, &members, &spec, session).await?;
     let mut ids = Vec::new();
     let mut weights = Vec::new();
     let mut version = 0;
     for member in &members {
-        let spec = MemberSpec { weight: Some(0), ..MemberSpec::default() };
         // A host name that was not expanded has no address now.
         if let Ok(target @ Target::Host(..)) = Target::parse(member) {
             version = change_host(&pool, &target, &spec, session).await?;
@@ -406,7 +439,7 @@ async fn drain(
         let current = check_response(response, || format!("{member} in pool {pool} was not drained"))?;
         ids.push(current.id);
         weights.push(current.weight.max(1).to_string());
-        version = update(&pool, member, spec, 0, session).await?.version;
+        version = update(&pool, member, spec.clone(), 0, session).await?.version;
     }
     session.wait_until_applied(version, &wait).await?;
     for (member, weight) in members.iter().zip(&weights) {
@@ -419,29 +452,53 @@ async fn drain(
     members.iter().try_for_each(|member| Ok(report(&format!("{member} is idle"))?))
 }
 
+enum Removal {
+    /// Of a group, a host name or a bucket.
+    Source(Box<PoolSpec>),
+    Member(DeleteMemberRequest),
+}
+
+async fn removal(pool: &str, member: &str, session: &Session) -> Result<Removal> {
+    if let Ok(target @ (Target::Group(..) | Target::Host(..) | Target::Bucket(_))) = Target::parse(member) {
+        let remove_groups = Vec::from_iter(target.group());
+        let remove_hosts = Vec::from_iter(target.host());
+        let remove_bucket = target.bucket().unwrap_or_default().to_owned();
+        let spec = PoolSpec { remove_groups, remove_hosts, remove_bucket, ..PoolSpec::default() };
+        return Ok(Removal::Source(Box::new(spec)));
+    }
+    Ok(Removal::Member(DeleteMemberRequest {
+        project: session.project(),
+        pool: pool.to_owned(),
+        member: resolve(pool, member, session).await?,
+        expected_version: 0,
+    }))
+}
+
 async fn remove(MemberSelection { pool, members, wait }: MemberSelection, session: &Session) -> Result<()> {
     parse::ensure_unique(&members)?;
-    let mut version = 0;
-    for (removed_count, member) in members.iter().enumerate() {
-        if let Ok(target @ (Target::Group(..) | Target::Host(..) | Target::Bucket(_))) = Target::parse(member)
-        {
-            let remove_groups = Vec::from_iter(target.group());
-            let remove_hosts = Vec::from_iter(target.host());
-            let remove_bucket = target.bucket().unwrap_or_default().to_owned();
-            let spec = PoolSpec { remove_groups, remove_hosts, remove_bucket, ..PoolSpec::default() };
-            version = change_groups(&pool, spec, session).await?;
-            continue;
+    let mut removals = Vec::new();
+    for member in &members {
+        removals.push(removal(&pool, member, session).await?);
+    }
+    let calls = removals.iter().map(|removal| match removal {
+        Removal::Source(spec) => {
+            session.call("Pools/UpdatePool", &pool_request(&pool, (**spec).clone(), session))
         }
-        let request = DeleteMemberRequest {
-            project: session.project(),
-            pool: pool.clone(),
-            member: resolve(&pool, member, session).await?,
-            expected_version: 0,
-        };
-        let response = session.client.members().delete_member(session.request(request)).await;
+        Removal::Member(request) => session.call("Members/DeleteMember", request),
+    });
+    session.announce_all(calls.collect()).await;
+    question::ask_deferred()?;
+    let mut version = 0;
+    for (removed_count, (member, removal)) in members.iter().zip(removals).enumerate() {
         let error_context =
             || format!("{member} was not removed from pool {pool}{}", partial_success_note(removed_count));
-        version = check_response(response, error_context)?.version;
+        version = match removal {
+            Removal::Source(spec) => change_groups(&pool, *spec, session).await?,
+            Removal::Member(request) => {
+                let response = session.client.members().delete_member(session.request(request)).await;
+                check_response(response, error_context)?.version
+            }
+        };
     }
     session.wait_until_applied(version, &wait).await?;
     members.iter().try_for_each(|member| Ok(report(&format!("removed {member}"))?))

@@ -219,6 +219,7 @@ async fn create(args: Create, session: &Session) -> Result<()> {
     let project = session.project();
     let id = listener.id;
     let request = CreatePolicyRequest { project, listener: id, spec: Some(spec), whole_site };
+    session.announce("Policies/CreatePolicy", &request).await;
     let response = session.client.policies().create_policy(session.request(request)).await;
     let policy = check_response(response, || format!("could not create a policy on {name_or_id}"))?;
     session.wait_until_applied(policy.version, &wait).await?;
@@ -254,6 +255,7 @@ async fn update(args: Update, session: &Session) -> Result<()> {
         spec: Some(spec),
         expected_version: write_options.if_version,
     };
+    session.announce("Policies/UpdatePolicy", &request).await;
     let response = session.client.policies().update_policy(session.request(request)).await;
     let policy = check_response(response, || format!("policy {policy} was not changed"))?;
     session.wait_until_applied(policy.version, &write_options.wait).await?;

@@ -221,6 +221,7 @@ async fn update(args: Update, session: &Session) -> Result<()> {
         spec: Some(spec),
         expected_version: write_options.if_version,
     };
+    session.announce("Pools/UpdatePool", &request).await;
     let response = session.client.pools().update_pool(session.request(request)).await;
     let pool = check_response(response, || format!("pool {pool} was not changed"))?;
     session.wait_until_applied(pool.version, &write_options.wait).await?;

@@ -19,7 +19,11 @@ use super::{
     names::Names,
     parse,
 };
-use crate::{outcome::report, question::confirm, selection::list::ProjectRow};
+use crate::{
+    outcome::report,
+    question::{self, confirm},
+    selection::list::ProjectRow,
+};
 
 /// The maximum number of addresses in a table cell.
 const LISTED_MAX: usize = 4;
@@ -209,6 +213,8 @@ async fn update(group: &str, spec: AddressGroupSpec, wait: &Wait, session: &Sess
         spec: Some(spec),
         expected_version: 0,
     };
+    session.announce("AddressGroups/UpdateAddressGroup", &request).await;
+    question::ask_deferred()?;
     let response = session.client.address_groups().update_address_group(session.request(request)).await;
     let address_group = check_response(response, || format!("address group {group} was not changed"))?;
     session.wait_until_applied(address_group.version, wait).await?;

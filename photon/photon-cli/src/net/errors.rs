@@ -1,6 +1,7 @@
 //! Translates PrismNET's error messages into the CLI's terms, and implements the shared service traits for
 //! its client.
 
+use photon_client::interruptions::{self, Announcer};
 use prismnet_proto::v1::AwaitVersionRequest;
 use tonic::{Request, Status};
 
@@ -83,6 +84,11 @@ const LIST_HINTS: [(&str, &str); 10] = [
 
 impl Service for PrismNet {
     const TRANSLATION: Translation = TRANSLATION;
+    const ASSESSOR: interruptions::Service = interruptions::Service::PrismNet;
+
+    fn announcer(&self) -> &Announcer {
+        &self.announcer
+    }
 
     fn request<T>(&self, message: T) -> Request<T> {
         // Calls the inherent method, so this does not recurse.

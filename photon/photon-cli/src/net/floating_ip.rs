@@ -161,14 +161,15 @@ pub(super) async fn run(command: FloatingIpCommand, session: &Session) -> Result
             show(check_response(response, || format!("{address} was not changed"))?, &wait, session).await
         }
         FloatingIpCommand::Delete { address, yes, write_options } => {
+            let project = session.project();
+            let expected_version = write_options.if_version;
+            let request = DeleteFloatingIpRequest { project, floating_ip: address.clone(), expected_version };
+            session.announce("FloatingIps/DeleteFloatingIp", &request).await;
             confirm(
                 &format!("This releases {address}, which may then be allocated to another project."),
                 yes,
                 NonInteractive::Done,
             )?;
-            let project = session.project();
-            let expected_version = write_options.if_version;
-            let request = DeleteFloatingIpRequest { project, floating_ip: address.clone(), expected_version };
             let response = floating_ips.delete_floating_ip(session.request(request)).await;
             let response = check_response(response, || format!("{address} was not released"))?;
             session.wait_until_applied(response.version, &write_options.wait).await?;
@@ -188,6 +189,7 @@ async fn update(
         spec: Some(spec),
         expected_version: 0,
     };
+    session.announce("FloatingIps/UpdateFloatingIp", &request).await;
     session.client.floating_ips().update_floating_ip(session.request(request)).await
 }
 

@@ -340,6 +340,7 @@ pub(super) async fn update(args: Update, session: &Session) -> Result<()> {
         spec: Some(spec),
         expected_version: write_options.if_version,
     };
+    session.announce("Networks/UpdateNetwork", &request).await;
     let response = session.client.networks().update_network(session.request(request)).await;
     let updated_network = check_response(response, || format!("network {network} was not changed"))?;
     session.wait_until_applied(updated_network.version, &write_options.wait).await?;

@@ -92,6 +92,7 @@ pub(super) async fn plug(args: Plug, session: &Session) -> Result<()> {
         None => {
             let port = existing_port.unwrap_or_default();
             let request = PlugPortRequest { project: session.project(), port: port.clone(), binding };
+            session.announce("Ports/PlugPort", &request).await;
             let response = session.client.ports().plug_port(session.request(request)).await;
             check_response(response, || format!("port {port} was not attached"))?
         }
@@ -109,6 +110,7 @@ pub(super) async fn plug(args: Plug, session: &Session) -> Result<()> {
 /// Detaches a port.
 pub(super) async fn unplug(Unplug { port, wait }: Unplug, session: &Session) -> Result<()> {
     let request = UnplugPortRequest { project: session.project(), port: port.clone() };
+    session.announce("Ports/UnplugPort", &request).await;
     let response = session.client.ports().unplug_port(session.request(request)).await;
     let response = check_response(response, || format!("port {port} was not unplugged"))?;
     session.wait_until_applied(response.version, &wait).await?;

@@ -167,10 +167,11 @@ pub(super) async fn run(command: PortCommand, session: &Session) -> Result<()> {
         PortCommand::Show { port } => show::port(&port, session).await,
         PortCommand::Update(args) => update(args, session).await,
         PortCommand::Delete { port, yes, force, write_options } => {
-            confirm(&format!("This deletes port {port}."), yes, NonInteractive::Done)?;
             let project = session.project();
             let expected_version = write_options.if_version;
             let request = DeletePortRequest { project, port: port.clone(), expected_version, force };
+            session.announce("Ports/DeletePort", &request).await;
+            confirm(&format!("This deletes port {port}."), yes, NonInteractive::Done)?;
             let response = session.client.ports().delete_port(session.request(request)).await;
             let response = check_response(response, || format!("port {port} was not deleted"))?;
             session.wait_until_applied(response.version, &write_options.wait).await?;
@@ -212,6 +213,7 @@ async fn update(args: Update, session: &Session) -> Result<()> {
         spec: Some(spec),
         expected_version: write_options.if_version,
     };
+    session.announce("Ports/UpdatePort", &request).await;
     let response = session.client.ports().update_port(session.request(request)).await;
     let updated_port = check_response(response, || format!("port {port} was not changed"))?;
     session.wait_until_applied(updated_port.version, &write_options.wait).await?;

@@ -255,6 +255,7 @@ pub(super) async fn run(command: RouterCommand, session: &Session) -> Result<()>
             let router_id = router.clone();
             let subnet_id = subnet.clone();
             let request = DisconnectSubnetRequest { project, router: router_id, subnet: subnet_id };
+            session.announce("Routers/DisconnectSubnet", &request).await;
             let response = routers.disconnect_subnet(session.request(request)).await;
             let error_context = || format!("subnet {subnet} was not disconnected from router {router}");
             wait_and_print(check_response(response, error_context)?, &wait, session).await
@@ -314,6 +315,7 @@ async fn update(Update { router, snat, settings, change }: Update, session: &Ses
         spec: Some(RouterSpec { name, description, admin_state_up, snat, ..settings.spec() }),
         expected_version: write_options.if_version,
     };
+    session.announce("Routers/UpdateRouter", &request).await;
     let response = session.client.routers().update_router(session.request(request)).await;
     let updated_router = check_response(response, || format!("router {router} was not changed"))?;
     wait_and_print(updated_router, &write_options.wait, session).await

@@ -309,6 +309,7 @@ async fn update(args: Update, session: &Session) -> Result<()> {
         spec: Some(SubnetSpec { name, description, dhcp, ..settings.spec() }),
         expected_version: write_options.if_version,
     };
+    session.announce("Subnets/UpdateSubnet", &request).await;
     let response = session.client.subnets().update_subnet(session.request(request)).await;
     let updated_subnet = check_response(response, || format!("subnet {subnet} was not changed"))?;
     session.wait_until_applied(updated_subnet.version, &write_options.wait).await?;

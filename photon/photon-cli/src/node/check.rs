@@ -1,15 +1,22 @@
 //! `photon node check`: says what happens without some nodes.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, ensure};
+use photon_client::{
+    interruptions::{self, Interruption, UNKNOWN},
+    reporter::Reporter,
+};
 use photon_cluster::{
     cloud::{CheckNodesRequest, Impact, NodeCheck, node_checks_client::NodeChecksClient},
-    node_loss::{describe, works},
+    node_loss::{describe, is_unknown, works},
 };
 use photon_runtime::operator::with_progress;
 use serde::Serialize;
+use tokio::time::timeout;
 
 use crate::{
-    connect::if_supported,
+    connect::{failover, if_supported},
     context::Context,
     output::{Output, Row, line, remark},
     user::Voter,
@@ -17,6 +24,7 @@ use crate::{
 
 /// How long a voter may need while nodes or services do not answer.
 const CHECK_TIME_S: u64 = 30;
+const SHUTDOWN_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 const PREVIEW_LINES_MAX: usize = 20;
 
@@ -70,6 +78,34 @@ pub(super) async fn preview_removal(context: Context, node: &str, timeout_s: u64
     if broken.next().is_some() {
         remark(&format!("More are affected; see: photon node check {node}"));
     }
+}
+
+/// Lists what depends on the node with this key. The shutdown of a cloud's only node stops everything, as intended.
+pub(crate) async fn announce_shutdown(context: Context, key: &str) -> Result<()> {
+    let nodes = failover::roster(&context);
+    let node = nodes.iter().find(|node| node.keys.iter().any(|known| known == key));
+    let Some(node) = node.filter(|_| nodes.len() > 1) else { return Ok(()) };
+    let request = CheckNodesRequest { nodes: vec![node.name.clone()], is_removal: false };
+    let found = match timeout(SHUTDOWN_CHECK_TIMEOUT, fetch(context, request, 0)).await {
+        Ok(Ok(check)) => check.impacts.iter().filter_map(interruption).collect(),
+        _ => vec![Interruption::new(UNKNOWN, "", "the control plane does not answer")],
+    };
+    interruptions::report(&found, "", &Reporter::Terminal);
+    Ok(())
+}
+
+/// Leaves out a node's own instances with their volumes and addresses, whose stop is the command's purpose.
+fn interruption(impact: &Impact) -> Option<Interruption> {
+    let kind = match impact.kind.as_str() {
+        _ if works(impact) => return None,
+        _ if is_unknown(impact) => UNKNOWN,
+        "sites" => "site",
+        "zones" => "zone",
+        "quorum" => "store",
+        "objects" => "objects",
+        _ => return None,
+    };
+    Some(Interruption::new(kind, &impact.name, &impact.reason).in_project("", impact.project.clone()))
 }
 
 pub(super) async fn fetch(context: Context, request: CheckNodesRequest, timeout_s: u64) -> Result<NodeCheck> {

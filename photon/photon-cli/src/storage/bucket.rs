@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use lightningstor_client::{Bucket, S3, S3Error};
+use photon_client::interruptions::Announcer;
 use photon_runtime::{
     operator::NonInteractive,
     output::{Output, Row},
@@ -17,7 +18,12 @@ use super::{
     local_cloud::{Cloud, with_s3},
     rollback, usage,
 };
-use crate::{connect::LightningStor, outcome::report, question::confirm, selection};
+use crate::{
+    connect::LightningStor,
+    outcome::report,
+    question::{self, confirm},
+    selection,
+};
 
 /// Subcommands for buckets.
 #[derive(Debug, Subcommand)]
@@ -130,6 +136,8 @@ pub(super) async fn run(
         BucketCommand::Rollback(args) => rollback::run(args, client, output).await,
         BucketCommand::Delete { bucket, recursive, bypass_locks, yes } => {
             let contents = if recursive { " with all objects in it and their versions" } else { "" };
+            let announcer = Announcer::new(&crate::context::load(context)?);
+            question::announce_deletion(&announcer, "bucket", &bucket).await;
             confirm(&format!("This deletes bucket {bucket}{contents}."), yes, NonInteractive::Done)?;
             let error_context = format!("bucket {bucket} was not deleted");
             let delete_bucket = async |s3: &S3| delete(s3, &bucket, recursive, bypass_locks).await;

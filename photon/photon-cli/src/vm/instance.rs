@@ -190,6 +190,12 @@ async fn grow_boot_disk(instance: &str, bytes: u64, session: &Session) -> Result
 /// Deletes an instance after confirmation, and waits for the deletion to complete.
 pub(super) async fn delete(args: Delete, session: &Session) -> Result<()> {
     let Delete { instance, yes, expected, wait } = args;
+    let request = DeleteInstanceRequest {
+        project: session.project(),
+        instance: instance.clone(),
+        expected_version: expected.version,
+    };
+    session.announce("Instances/DeleteInstance", &request).await;
     confirm(
         &format!(
             "This deletes instance {instance} with its snapshots, and the disks that were created with it."
@@ -197,11 +203,6 @@ pub(super) async fn delete(args: Delete, session: &Session) -> Result<()> {
         yes,
         NonInteractive::Done,
     )?;
-    let request = DeleteInstanceRequest {
-        project: session.project(),
-        instance: instance.clone(),
-        expected_version: expected.version,
-    };
     let response = session.client.instances().delete_instance(session.request(request)).await;
     let deletion = check_response(response, || format!("instance {instance} was not deleted"))?;
     let result = operation::wait_until_deleted(deletion, &wait, session).await;

@@ -47,6 +47,7 @@ pub(super) async fn run(Move { shutdown, node, mode, cancel }: Move, session: &S
         mode: mode.map_or(0, |mode| mode as i32),
         patience_s: shutdown.shutdown_timeout_s(),
     };
+    session.announce("Instances/MoveInstance", &request).await;
     let migrated = session.compute().move_instance(request, !wait.no_wait).await?;
     instance::print(migrated, session).await
 }

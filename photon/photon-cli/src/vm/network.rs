@@ -78,6 +78,7 @@ async fn detach(args: Detach, session: &Session) -> Result<()> {
     let Detach { instance, interface, wait } = args;
     let request =
         DetachInterfaceRequest { project: session.project(), instance: instance.clone(), interface };
+    session.announce("Interfaces/DetachInterface", &request).await;
     let response = session.client.interfaces().detach_interface(session.request(request)).await;
     let pending =
         check_response(response, || format!("the network was not detached from instance {instance}"))?;

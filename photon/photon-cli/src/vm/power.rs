@@ -96,7 +96,9 @@ pub(super) async fn run(command: PowerCommand, session: &Session) -> Result<()> 
             instances.start_instance(session.request(StartInstanceRequest { project, instance })).await
         }
         PowerCommand::Pause(_) => {
-            instances.pause_instance(session.request(PauseInstanceRequest { project, instance })).await
+            let request = PauseInstanceRequest { project, instance };
+            session.announce("Instances/PauseInstance", &request).await;
+            instances.pause_instance(session.request(request)).await
         }
         PowerCommand::Resume(_) => {
             instances.resume_instance(session.request(ResumeInstanceRequest { project, instance })).await
@@ -104,11 +106,13 @@ pub(super) async fn run(command: PowerCommand, session: &Session) -> Result<()> 
         PowerCommand::Stop(shutdown) => {
             let request =
                 StopInstanceRequest { project, instance, patience_s: shutdown.shutdown_timeout_s() };
+            session.announce("Instances/StopInstance", &request).await;
             instances.stop_instance(session.request(request)).await
         }
         PowerCommand::Restart(shutdown) => {
             let request =
                 RestartInstanceRequest { project, instance, patience_s: shutdown.shutdown_timeout_s() };
+            session.announce("Instances/RestartInstance", &request).await;
             instances.restart_instance(session.request(request)).await
         }
     };

@@ -50,6 +50,14 @@ pub(super) async fn run(args: Rebuild, session: &Session) -> Result<()> {
         loss += &format!(", and its snapshots: {}", snapshots.join(", "));
     }
     loss += ". Its volumes stay.";
+    // The image may not have been fetched yet, and makes no difference to the list.
+    let preview = RebuildInstanceRequest {
+        project: session.project(),
+        instance: id.clone(),
+        image: image.clone().filter(|image| !image.contains(':')).unwrap_or_default(),
+        ..RebuildInstanceRequest::default()
+    };
+    session.announce("Instances/RebuildInstance", &preview).await;
     confirm(&loss, yes, NonInteractive::Refused)?;
     if yes && !snapshots.is_empty() {
         remark(&loss);

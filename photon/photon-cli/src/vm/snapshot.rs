@@ -204,12 +204,13 @@ async fn restore(name_or_id: &str, yes: bool, wait: &Wait, session: &Session) ->
     let warning = format!(
         "This reverts the disks of instance {instance} to {created_at} (UTC). Data written since then is lost."
     );
-    confirm(&warning, yes, NonInteractive::Done)?;
     let request = RestoreSnapshotRequest {
         project: session.project(),
         instance: snapshot.instance_id,
         snapshot: snapshot.id,
     };
+    session.announce("Instances/RestoreSnapshot", &request).await;
+    confirm(&warning, yes, NonInteractive::Done)?;
     let response = session.client.instances().restore_snapshot(session.request(request)).await;
     let error_context = || format!("instance {instance} was not restored to snapshot {name_or_id}");
     let result = operation::wait_until_done(check_response(response, error_context)?, wait, session).await;

@@ -15,7 +15,10 @@ use plasmavmc_proto::v1::{
 use tonic::Request;
 
 use super::{AuthChannel, RESPONSE_BYTES_MAX, failover, request, require_endpoint};
-use crate::context::{self, Context};
+use crate::{
+    context::{self, Context},
+    interruptions::{Announcer, Service},
+};
 
 /// A guest command's output alone can reach the normal response limit.
 const EXEC_RESPONSE_BYTES_MAX: usize = 3 * RESPONSE_BYTES_MAX;
@@ -23,6 +26,7 @@ const EXEC_RESPONSE_BYTES_MAX: usize = 3 * RESPONSE_BYTES_MAX;
 /// PlasmaVMC's control API.
 #[derive(Clone, Debug)]
 pub struct PlasmaVmc {
+    pub announcer: Announcer,
     channel: AuthChannel,
     timeout: Duration,
 }
@@ -38,7 +42,8 @@ impl PlasmaVmc {
         let endpoint =
             require_endpoint(context.plasmavmc_endpoint.as_deref(), "PlasmaVMC", "--plasmavmc-endpoint")?;
         let channel = failover::open_channel(context, endpoint)?;
-        Ok(Self { channel, timeout: Duration::from_secs(timeout_s) })
+        let announcer = Announcer::with_channel(context, Service::PlasmaVmc, &channel);
+        Ok(Self { announcer, channel, timeout: Duration::from_secs(timeout_s) })
     }
 
     pub fn instances(&self) -> InstancesClient<AuthChannel> {

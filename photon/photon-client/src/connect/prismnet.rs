@@ -14,11 +14,15 @@ use prismnet_proto::v1::{
 use tonic::Request;
 
 use super::{AuthChannel, RESPONSE_BYTES_MAX, failover, request, require_endpoint};
-use crate::context::{self, Context};
+use crate::{
+    context::{self, Context},
+    interruptions::{Announcer, Service},
+};
 
 /// PrismNET's control API.
 #[derive(Clone, Debug)]
 pub struct PrismNet {
+    pub announcer: Announcer,
     channel: AuthChannel,
     timeout: Duration,
 }
@@ -34,7 +38,8 @@ impl PrismNet {
         let endpoint =
             require_endpoint(context.prismnet_endpoint.as_deref(), "PrismNET", "--prismnet-endpoint")?;
         let channel = failover::open_channel(context, endpoint)?;
-        Ok(Self { channel, timeout: Duration::from_secs(timeout_s) })
+        let announcer = Announcer::with_channel(context, Service::PrismNet, &channel);
+        Ok(Self { announcer, channel, timeout: Duration::from_secs(timeout_s) })
     }
 
     pub fn networks(&self) -> NetworksClient<AuthChannel> {

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use tonic::{Code, Status};
 
 use super::{Compute, errors::TRANSLATION};
-use crate::translation::name_or_id;
+use crate::{interruptions::Service, translation::name_or_id};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A drain fails if the copies of replicas make no progress for this long.
@@ -21,6 +21,7 @@ impl Compute<'_> {
     /// Cordons a node, and moves all instances and detached volumes off it, one at a time. Fails if any remain.
     /// Then waits until the replicas that can move are in sync on other nodes.
     pub async fn drain(self, node: &str) -> Result<()> {
+        self.announce_moves(node).await?;
         self.cordon(node, false).await?;
         let request = self.client.request(DrainMachineRequest { machine: node.to_owned() });
         match self.client.nodes().drain_machine(request).await {
@@ -35,8 +36,19 @@ impl Compute<'_> {
 
     /// Like [`Self::drain`], for a node that will return: the replicas on it stay.
     pub(crate) async fn vacate(self, node: &str) -> Result<()> {
+        self.announce_moves(node).await?;
         self.cordon(node, false).await?;
         self.move_all_off(node).await
+    }
+
+    async fn announce_moves(self, node: &str) -> Result<()> {
+        let step = |Instance { id, .. }| {
+            let request = MoveInstanceRequest { instance: id, ..Default::default() };
+            vec![Service::PlasmaVmc.call("Instances/MoveInstance", &request)].into()
+        };
+        let steps = self.instances(node).await?.into_iter().map(step).collect();
+        self.client.announcer.announce(steps, self.project, self.reporter).await;
+        Ok(())
     }
 
     async fn move_all_off(self, node: &str) -> Result<()> {

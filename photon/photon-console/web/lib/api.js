@@ -1,6 +1,7 @@
 // Clients of the services' JSON APIs.
 
 import { ApiError, send } from "./http.js";
+import { isAssessed, withConsent } from "./interruptions.js";
 import { currentProject, requestProject, showsAllProjects } from "./state.js";
 
 export const ROWS_MAX = 20_000;
@@ -27,11 +28,12 @@ class Client {
     /** @type {{project?: string}} */
     const message = { ...this.#scope(), ...request };
     const query = node ? `?${new URLSearchParams({ node })}` : "";
-    return send(`/api/photon.${this.service}.v1.${rpc}${query}`, {
-      body: JSON.stringify(message),
-      project: message.project,
-      ...options,
-    });
+    const path = `/photon.${this.service}.v1.${rpc}`;
+    const body = JSON.stringify(message);
+    if (!isAssessed(path)) return send(`/api${path}${query}`, { body, project: message.project, ...options });
+    // The action's project is current only until its first await.
+    const project = options.project || message.project || currentProject();
+    return withConsent(project, [path, message], () => send(`/api${path}${query}`, { body, ...options, project }));
   }
 
   #scope() {

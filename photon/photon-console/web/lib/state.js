@@ -31,6 +31,8 @@ export const state = {
   notice: "",
   /** @type {BoundAction | undefined} */
   action: undefined,
+  /** @type {{lines: string[], answer: (isAccepted: boolean) => void} | undefined} */
+  question: undefined,
   /** @type {Task[]} */
   tasks: [],
 };

@@ -3,7 +3,8 @@
 import { base64, dns } from "../lib/api.js";
 import { photon } from "../lib/command.js";
 import { count, words } from "../lib/format.js";
-import { spansProjects, state } from "../lib/state.js";
+import { confirmDeletion } from "../lib/interruptions.js";
+import { currentProject, spansProjects, state } from "../lib/state.js";
 import { deletion } from "../ui/dialog.js";
 import { NAME } from "../ui/fields.js";
 import { live } from "../ui/live.js";
@@ -103,7 +104,11 @@ const deleteZone = ({ name, project_name }) =>
   deletion(
     project_name && !state.owner ? `${name} in project ${project_name}` : name,
     photon("dns zone delete", [name], { project: project_name }),
-    () => dns.call("Zones/DeleteZone", { name }),
+    async () => {
+      const project = currentProject();
+      await confirmDeletion("zone", name);
+      return dns.call("Zones/DeleteZone", { name }, { project });
+    },
     { text: "All its records are deleted. This cannot be undone.", next: "dns" },
   );
 

@@ -4,6 +4,7 @@ import { nameOf, storage, UNSCOPED } from "../lib/api.js";
 import { photon, unit } from "../lib/command.js";
 import { bytes, count, fromEnum } from "../lib/format.js";
 import { ApiError } from "../lib/http.js";
+import { confirmDeletion } from "../lib/interruptions.js";
 import { Bucket } from "../lib/s3.js";
 import { requestProject } from "../lib/state.js";
 import { deletion } from "../ui/dialog.js";
@@ -60,6 +61,7 @@ const deleteBucket = ({ name }) => ({
   command: (input) => photon("storage bucket delete", [name], input),
   async run({ recursive }, task) {
     const bucket = new Bucket(name);
+    await confirmDeletion("bucket", name);
     if (recursive) await bucket.deleteAll("", true, task);
     await bucket.request("DELETE");
   },

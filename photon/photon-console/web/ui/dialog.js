@@ -89,6 +89,25 @@ export function Dialog({ action, onClose }) {
 }
 
 /**
+ * The list of interruptions, above the dialog of the action that causes them.
+ * @type {(props: NonNullable<typeof state.question>) => Content}
+ */
+export function Question({ lines, answer }) {
+  const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+  return html`<dialog ref=${dialog} role="alertdialog" aria-labelledby="question-title" onClose=${() => answer(false)}>
+    <h2 id="question-title">This interrupts</h2>
+    <div class="stack">
+      <ul>${lines.map((line) => html`<li>${line}</li>`)}</ul>
+      <footer>
+        <button type="button" autofocus onClick=${() => answer(false)}>Cancel</button>
+        <button type="button" class="primary danger" onClick=${() => answer(true)}>Continue</button>
+      </footer>
+    </div>
+  </dialog>`;
+}
+
+/**
  * What the command shows for required fields that are still empty.
  * @type {(fields: Field[]) => Values}
  */

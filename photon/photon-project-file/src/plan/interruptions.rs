@@ -3,14 +3,40 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use photon_records::declarations::v1::Interruption;
+
 use super::{Action, Plan, Step};
 use crate::{
+    field::Effect,
     json::Json as _,
     resource::{Id, of_kind},
 };
 
 /// Each pool's members that get requests: the names of instances, and of other members.
 type Members = BTreeMap<String, BTreeSet<String>>;
+
+impl Step<'_> {
+    /// Combines the services' answers with the plan's own. Only the plan can follow a pool through a rollout,
+    /// because no service knows the members that its earlier steps bring.
+    pub(crate) fn merge_interruptions(&self, mut found: Vec<Interruption>) -> Vec<Interruption> {
+        let id = &self.resource.id;
+        let is_balancer = |found: &Interruption| ["site", "listener"].contains(&found.kind.as_str());
+        if ["app", "instance", "member"].contains(&id.kind) {
+            found.retain(|found| !is_balancer(found) || !self.interrupts.is_empty());
+            if !found.iter().any(is_balancer) {
+                let site =
+                    |name| Interruption::new("site", name, format!("has no member while {id} changes"));
+                found.extend(self.interrupts.iter().map(site));
+            }
+        }
+        let restarts = self.action == Action::Update && self.disrupts() && self.change("off").is_none();
+        if restarts && found.iter().all(|found| found.kind != "instance") {
+            let reason = if self.has_effect(Effect::Restart) { "restarts" } else { "changes its interfaces" };
+            found.push(Interruption::new("instance", &id.name, reason));
+        }
+        found
+    }
+}
 
 impl Plan<'_> {
     pub(super) fn mark_interruptions(&mut self) {

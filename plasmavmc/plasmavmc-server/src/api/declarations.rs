@@ -5,12 +5,12 @@ use std::sync::Arc;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use metadata_store::{MetadataStore as _, StoreError};
 use photon_records::declarations::{
-    self, Lister, Listing, ResourceKind, Schema, digest, v1::ListResourcesRequest,
+    self, Assessor, Lister, Listing, ResourceKind, Schema, digest, v1::ListResourcesRequest,
 };
 use photon_runtime::{Action, GrpcServer};
 use tonic::{Request, Status};
 
-use super::{Api, Caller};
+use super::{Api, Caller, interruptions::InstanceAssessor};
 use crate::{
     editor::EditError,
     metadata::{
@@ -45,6 +45,9 @@ const METHODS: &[(&str, &[&str])] = &[
             "StartInstance",
             "StopInstance",
             "RestartInstance",
+            "PauseInstance",
+            "MoveInstance",
+            "RestoreSnapshot",
             "RebuildInstance",
             "UpdateInstanceKeys",
             "AttachVolume",
@@ -90,6 +93,11 @@ impl Api {
 
 #[tonic::async_trait]
 impl Lister for Api {
+    fn assessor(self: Arc<Self>, request: &Request<()>) -> Result<Option<Box<dyn Assessor>>, Status> {
+        let caller = Caller::admit(request, Action::Read)?;
+        Ok(Some(Box::new(InstanceAssessor { api: self, caller })))
+    }
+
     async fn list_resources(&self, request: Request<ListResourcesRequest>) -> Result<Listing, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let project = self.projects.resolve(&caller, &request.get_ref().project).await?;

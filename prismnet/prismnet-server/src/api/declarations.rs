@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use photon_records::declarations::{self, Lister, Listing, ResourceKind, Schema, v1::ListResourcesRequest};
+use photon_records::declarations::{
+    self, Assessor, Lister, Listing, ResourceKind, Schema, v1::ListResourcesRequest,
+};
 use photon_runtime::{Action, GrpcServer};
 use tonic::{Request, Status};
 
-use super::{Api, Caller};
+use super::{Api, Caller, interruptions::PortAssessor};
 use crate::{
     editor::EditError,
     metadata::{NAMESPACE, keys},
@@ -28,7 +30,7 @@ const KINDS: &[ResourceKind] = &[NETWORK, SUBNET, PORT, ROUTER, SECURITY_GROUP, 
 const METHODS: &[(&str, &[&str])] = &[
     ("Networks", &["CreateNetwork", "GetNetwork", "ListNetworks", "UpdateNetwork", "DeleteNetwork"]),
     ("Subnets", &["CreateSubnet", "GetSubnet", "ListSubnets", "UpdateSubnet", "DeleteSubnet"]),
-    ("Ports", &["CreatePort", "GetPort", "ListPorts", "UpdatePort", "DeletePort"]),
+    ("Ports", &["CreatePort", "GetPort", "ListPorts", "UpdatePort", "DeletePort", "PlugPort", "UnplugPort"]),
     (
         "Routers",
         &[
@@ -81,6 +83,11 @@ impl Api {
 
 #[tonic::async_trait]
 impl Lister for Api {
+    fn assessor(self: Arc<Self>, request: &Request<()>) -> Result<Option<Box<dyn Assessor>>, Status> {
+        let caller = Caller::admit(request, Action::Read)?;
+        Ok(Some(Box::new(PortAssessor { api: self, caller })))
+    }
+
     async fn list_resources(&self, request: Request<ListResourcesRequest>) -> Result<Listing, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let project = self.projects.resolve(&caller, &request.get_ref().project).await?;

@@ -56,7 +56,8 @@ impl Change for DisconnectSubnet {
         let (version, mut record): (_, RouterRecord) = transaction.object(Kind::Router, self.router).await?;
         let missing = || EditError::Missing { kind: Kind::Subnet, name_or_id: self.subnet.to_string() };
         let port = record.interfaces.remove(&self.subnet).ok_or_else(missing)?;
-        let (_, SubnetRecord { cidr, .. }) = transaction.object(Kind::Subnet, self.subnet).await?;
+        let (_, SubnetRecord { cidr, network, .. }) = transaction.object(Kind::Subnet, self.subnet).await?;
+        transaction.ensure_only_own_traffic(network).await?;
         if let Some(route) = record.routes.iter().find(|route| cidr.contains(&route.next_hop)) {
             return Err(EditError::in_use(Kind::Subnet, "route", route.destination));
         }

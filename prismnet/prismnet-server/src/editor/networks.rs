@@ -91,6 +91,12 @@ impl Change for UpdateNetwork<'_> {
             transaction.object_at_version(Kind::Network, self.id, self.expected).await?;
         let record = spec::network(self.spec, Some(before.clone()), transaction.author.is_operator)?;
         let record = NetworkRecord { stamp: transaction.restamp(&before.stamp), ..record };
+        if (before.is_enabled && !record.is_enabled)
+            || (before.has_nat && !record.has_nat)
+            || record.mtu < before.mtu
+        {
+            transaction.ensure_only_own_traffic(self.id).await?;
+        }
         if record.has_nat && !before.has_nat {
             transaction.ensure_nat_allowed().await?;
         }
@@ -207,6 +213,22 @@ impl Transaction<'_, '_> {
             return Err(InvalidField::new("physical_network", segment, accepted).into());
         }
         Ok(self.records.create(key, owner)?)
+    }
+
+    /// Keeps a member from a change that would interrupt the ports, routers or floating IPs of another project.
+    pub(super) async fn ensure_only_own_traffic(&mut self, network: Uuid) -> Result<(), EditError> {
+        if self.author.is_operator {
+            return Ok(());
+        }
+        let (_, record): (_, NetworkRecord) = self.object(Kind::Network, network).await?;
+        let refusal = "other projects use the network, so only an operator may make this change";
+        if record.is_external {
+            return Err(EditError::Conflict(refusal));
+        }
+        match self.ensure_no_foreign_ports(network).await {
+            Err(EditError::InUse { .. }) => Err(EditError::Conflict(refusal)),
+            result => result,
+        }
     }
 
     /// Fails if another project has a port in the network. A concurrent port creation guards the network's

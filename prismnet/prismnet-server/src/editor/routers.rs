@@ -8,7 +8,7 @@ use super::{Change, EditError, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
-        records::RouterRecord,
+        records::{RouterRecord, SubnetRecord},
     },
     spec::{self, InvalidField},
 };
@@ -57,6 +57,13 @@ impl Change for UpdateRouter<'_> {
         let record = spec::router(self.spec, Some(before.clone()))?;
         let mut record = RouterRecord { stamp: transaction.restamp(&before.stamp), ..record };
         transaction.set_external_gateway(self.id, self.spec, &mut record).await?;
+        let loses_outside = before.outside.is_some() && record.outside != before.outside;
+        if (before.is_enabled && !record.is_enabled) || loses_outside || record.routes != before.routes {
+            for subnet in before.interfaces.keys() {
+                let (_, SubnetRecord { network, .. }) = transaction.object(Kind::Subnet, *subnet).await?;
+                transaction.ensure_only_own_traffic(network).await?;
+            }
+        }
         if record.routes != before.routes || record.outside != before.outside {
             transaction.validate_next_hops(&record).await?;
         }

@@ -64,6 +64,18 @@ impl Change for UpdateSubnet<'_> {
             transaction.object_at_version(Kind::Subnet, self.id, self.expected).await?;
         let record = spec::subnet(self.spec, Some(before.clone()))?;
         let record = SubnetRecord { stamp: transaction.restamp(&before.stamp), ..record };
+        let served = |subnet: &SubnetRecord| {
+            (
+                subnet.gateway,
+                subnet.has_dhcp,
+                subnet.is_routed,
+                subnet.dns_servers.clone(),
+                subnet.routes.clone(),
+            )
+        };
+        if served(&record) != served(&before) {
+            transaction.ensure_only_own_traffic(record.network).await?;
+        }
         if record.is_routed && !before.is_routed {
             transaction.check_routed(self.id, &record).await?;
         }

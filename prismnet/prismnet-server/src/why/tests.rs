@@ -6,6 +6,8 @@ use photon_records::DesiredState as _;
 use prismnet_ebpf::{Decision, Disposition, TestRun};
 use prismnet_fabric::Reason;
 
+mod interruptions;
+
 use super::*;
 use crate::{
     metadata::{

@@ -64,6 +64,10 @@ pub(super) async fn console_marks_what_a_project_file_manages(run: Run) -> Resul
     run_browser_tests(run, "console/project_files.sh").await
 }
 
+pub(super) async fn console_and_cli_list_the_same_interruptions(run: Run) -> Result<()> {
+    run_browser_tests(run, "console/interruptions.sh").await
+}
+
 pub(super) async fn manual_pictures_are_drawn_from_the_shop(run: Run) -> Result<()> {
     build_image(&run)?;
     run_browser_tests(run, "console/pictures.sh").await

@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use photon_client::reporter::Reporter;
+use photon_client::{
+    interruptions::{self, Announcer, Interruption, Service},
+    reporter::Reporter,
+};
 use photon_records::declarations::Mark;
 use photon_runtime::{
     operator::{NonInteractive, confirm},
     output::remark,
 };
-use plasmavmc_proto::v1::{RestoreOutcome, RestoreSpec};
+use plasmavmc_proto::v1::{RestartInstanceRequest, RestoreOutcome, RestoreSpec};
 use plasmavmc_records::{layout, records::VolumeRecord};
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -34,6 +37,15 @@ use crate::{
     },
     vm,
 };
+
+async fn announce_restart(cloud: &Cloud<'_>, id: &str, name: &str, project: &str) -> Result<()> {
+    let request = RestartInstanceRequest { instance: id.to_owned(), ..RestartInstanceRequest::default() };
+    let restart = vec![Service::PlasmaVmc.call("Instances/RestartInstance", &request)];
+    let mut found = Announcer::new(&cloud.context()?).find(vec![restart.into()]).await;
+    found.push(Interruption::new("instance", name, "is powered off while its disks are replaced"));
+    interruptions::report(&found, project, &Reporter::Terminal);
+    Ok(())
+}
 
 pub(crate) async fn restore_one(
     source: &Source<'_>,
@@ -73,6 +85,9 @@ pub(crate) async fn restore_one(
         format!("This restores {subject} on node {node}.")
     };
     remark(&action);
+    if replaces && matches!(kind, Kind::Instance) {
+        announce_restart(cloud, &id, &manifest.name, &destination.project.name).await?;
+    }
     if selection.dry_run {
         return Ok(Vec::new());
     }

@@ -72,6 +72,7 @@ pub(super) async fn run(args: Update, session: &Session) -> Result<()> {
         expected_version: write_options.if_version,
         no_wait: wait.no_wait,
     };
+    session.announce("LoadBalancers/UpdateSite", &request).await;
     let response = session.client.load_balancers().update_site(session.request(request)).await;
     let mut balancer = check_response(response, || format!("site {name} was not changed"))?;
     let site = balancer.site.take().unwrap_or_default();

@@ -17,6 +17,7 @@ use crate::{
         rule::{self, Remote},
     },
     outcome::report,
+    question,
     service::{change::Wait, names::Names, partial_success_note},
 };
 
@@ -49,10 +50,13 @@ pub(super) async fn run(args: Disallow, session: &Session) -> Result<()> {
             args.rules.clone()
         }
     };
+    let request = |rule: &String| DeleteRuleRequest { project: session.project(), rule: rule.clone() };
+    let calls = ids.iter().map(|rule| session.call("SecurityGroups/DeleteRule", &request(rule)));
+    session.announce_all(calls.collect()).await;
+    question::ask_deferred()?;
     let mut version = 0;
     for (deleted_count, rule) in ids.iter().enumerate() {
-        let request = DeleteRuleRequest { project: session.project(), rule: rule.clone() };
-        let response = session.client.security_groups().delete_rule(session.request(request)).await;
+        let response = session.client.security_groups().delete_rule(session.request(request(rule))).await;
         let error_context = || format!("rule {rule} was not deleted{}", partial_success_note(deleted_count));
         version = check_response(response, error_context)?.version;
     }

@@ -2,7 +2,7 @@
 
 use photon_records::declarations::{
     Checker, PATH_PREFIX, digest,
-    v1::{Call, Declaration, declarations_client::DeclarationsClient},
+    v1::{Call, CheckCallRequest, Declaration, Inquiry, declarations_client::DeclarationsClient},
 };
 use plasmavmc_proto::v1::instances_client::InstancesClient;
 
@@ -76,6 +76,26 @@ async fn dry_run_replaces_an_instance_without_touching_ports_or_capacity() {
     assert_eq!(client().resources("").await.unwrap(), before);
     // With the dry run's reservations in the shared cache, this placement would never finish.
     timeout(TIMEOUT, server.launch(&server.admin, "small")).await.unwrap();
+    drop(checker);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stop_is_an_outage_only_of_a_running_instance() {
+    let server = TestServer::start().await;
+    server.launch(&server.admin, "web").await;
+    let mut checker =
+        Checker::open(DeclarationsClient::new(server.channel_for(&server.admin))).await.unwrap();
+    let stop = v1::StopInstanceRequest { instance: "web".to_owned(), ..Default::default() };
+    let mut request = CheckCallRequest::from(Call::new("/photon.plasmavmc.v1.Instances/StopInstance", &stop));
+    request.inquiry = Some(Inquiry::default());
+
+    let first = checker.check(request.clone()).await.unwrap().assessment.unwrap();
+    let second = checker.check(request).await.unwrap().assessment.unwrap();
+
+    assert_eq!(first.interruptions, []);
+    assert_eq!(first.outages[0].cause, "instance web stops");
+    assert_eq!(second.outages, []);
     drop(checker);
     server.stop().await;
 }

@@ -66,6 +66,28 @@ async fn shared_network_admits_only_listed_projects() {
 }
 
 #[tokio::test]
+async fn member_cannot_interrupt_the_other_projects_of_a_shared_network() {
+    let cloud = Cloud::new().await;
+    let editor = cloud.editor();
+    let shared = NetworkSpec { shared: Some(true), ..NetworkSpec::default() };
+    let (id, subnets) = network(&editor, "default", &shared, &["192.0.2.0/24"]).await;
+    let (guest, _) = port(&editor, "shop", id).await.unwrap();
+    let expected = Version::ABSENT;
+    let member = author(false);
+    let off = NetworkSpec { admin_state_up: Some(false), ..NetworkSpec::default() };
+    let switch_off = UpdateNetwork { id, spec: &off, expected };
+    let no_dhcp = SubnetSpec { dhcp: Some(false), ..SubnetSpec::default() };
+    let end_dhcp = UpdateSubnet { id: subnets[0].0, spec: &no_dhcp, expected };
+
+    assert!(matches!(editor.edit("default", &member, &switch_off).await, Err(EditError::Conflict(_))));
+    assert!(matches!(editor.edit("default", &member, &end_dhcp).await, Err(EditError::Conflict(_))));
+
+    edit(&editor, "default", &end_dhcp).await.unwrap();
+    edit(&editor, "shop", &DeletePort { id: guest, expected }).await.unwrap();
+    editor.edit("default", &member, &switch_off).await.unwrap();
+}
+
+#[tokio::test]
 async fn default_budgets_wait_for_the_upgrade_and_spare_existing_projects() {
     let cloud = Cloud::new().await;
     let gate = FeatureGate::closed();
