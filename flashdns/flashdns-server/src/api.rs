@@ -9,6 +9,7 @@ mod dnssec;
 mod dnssec_keys;
 mod host_names;
 mod imports;
+mod interruptions;
 mod lookups;
 mod lost_names;
 mod owned_names;

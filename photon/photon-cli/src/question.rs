@@ -11,7 +11,7 @@ use std::{
 
 use clap::{Arg, ArgAction, Command};
 use photon_client::{
-    interruptions::{Announcer, Outage},
+    interruptions::{Announcer, Outage, Service},
     reporter::Reporter,
 };
 use photon_runtime::operator::{self, Misuse, NonInteractive};
@@ -24,7 +24,8 @@ use crate::{
 
 const ADDED_YES: &str = "added_yes";
 /// The commands that call [`ask_deferred`] once they have listed their interruptions.
-const DEFERRING: [&str; 3] = ["lb member remove", "net address-group remove", "net group disallow"];
+const DEFERRING: [&str; 4] =
+    ["dns record delete", "lb member remove", "net address-group remove", "net group disallow"];
 
 static DEFERRED: OnceLock<String> = OnceLock::new();
 
@@ -89,6 +90,13 @@ pub(crate) fn ask_for(invocation: &Invocation<'_>) -> Result<(), Misuse> {
 /// Asks the question that [`ask_for`] has put off, if there is one.
 pub(crate) fn ask_deferred() -> Result<(), Misuse> {
     DEFERRED.get().map_or(Ok(()), |action| confirm(action, false, NonInteractive::Done))
+}
+
+/// Prints what a call to FlashDNS will interrupt.
+pub(crate) async fn announce_dns_call(announcer: &Announcer, method: &str, request: &impl prost::Message) {
+    let calls = vec![Service::FlashDns.call(method, request)];
+    let project = selection::project().unwrap_or_default();
+    Box::pin(announcer.announce(vec![calls.into()], &project, &Reporter::Terminal)).await;
 }
 
 /// Prints the sites that depend on a `bucket` or a `zone`.

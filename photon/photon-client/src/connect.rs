@@ -169,7 +169,8 @@ impl FlashDns {
         let endpoint =
             require_endpoint(context.flashdns_endpoint.as_deref(), "FlashDNS", "--flashdns-endpoint")?;
         let channel = failover::open_channel(context, endpoint)?;
-        Ok(Self { announcer: Announcer::new(context), channel, timeout: Duration::from_secs(timeout_s) })
+        let announcer = Announcer::with_channel(context, Service::FlashDns, &channel);
+        Ok(Self { announcer, channel, timeout: Duration::from_secs(timeout_s) })
     }
 
     pub fn zones(&self) -> ZonesClient<AuthChannel> {

@@ -56,6 +56,7 @@ impl Announcer {
         let endpoint = match service {
             Service::PlasmaVmc => &self.context.plasmavmc_endpoint,
             Service::PrismNet => &self.context.prismnet_endpoint,
+            Service::FlashDns => &self.context.flashdns_endpoint,
             _ => &self.context.fiberlb_endpoint,
         };
         let channel = match (&self.own, endpoint) {

@@ -50,10 +50,11 @@ pub(crate) async fn list(app: AppState, session: Session, body: Body) -> Result 
 }
 
 fn encode(path: &str, request: Value) -> Option<Call> {
-    static POOLS: [OnceLock<DescriptorPool>; 3] = [const { OnceLock::new() }; 3];
+    static POOLS: [OnceLock<DescriptorPool>; 4] = [const { OnceLock::new() }; 4];
     let (pool, descriptors) = match Service::of_path(path)? {
         Service::PlasmaVmc => (&POOLS[0], plasmavmc_proto::FILE_DESCRIPTOR_SET),
         Service::PrismNet => (&POOLS[1], prismnet_proto::FILE_DESCRIPTOR_SET),
+        Service::FlashDns => (&POOLS[3], flashdns_proto::FILE_DESCRIPTOR_SET),
         _ => (&POOLS[2], fiberlb_proto::FILE_DESCRIPTOR_SET),
     };
     let pool = pool.get_or_init(|| DescriptorPool::decode(descriptors).unwrap_or_default());

@@ -38,22 +38,26 @@ pub enum Service {
     PrismNet,
     /// Sites and listeners.
     FiberLb,
+    /// Zones.
+    FlashDns,
 }
 
 impl Service {
     /// The name in lower case, as in the paths of its RPCs.
     pub fn key(self) -> &'static str {
-        ["plasmavmc", "prismnet", "fiberlb"][self as usize]
+        ["plasmavmc", "prismnet", "fiberlb", "flashdns"][self as usize]
     }
 
     fn name(self) -> &'static str {
-        ["PlasmaVMC", "PrismNET", "FiberLB"][self as usize]
+        ["PlasmaVMC", "PrismNET", "FiberLB", "FlashDNS"][self as usize]
     }
 
     /// Returns the service of `/package.Service/Method`.
     pub fn of_path(path: &str) -> Option<Self> {
         let key = path.split('.').nth(1)?;
-        [Self::PlasmaVmc, Self::PrismNet, Self::FiberLb].into_iter().find(|service| service.key() == key)
+        [Self::PlasmaVmc, Self::PrismNet, Self::FiberLb, Self::FlashDns]
+            .into_iter()
+            .find(|service| service.key() == key)
     }
 
     /// Encodes a call to this service's `Service/Method`.

@@ -201,7 +201,8 @@ impl<'a> Comparison<'a> {
         let published = new.balancer.dns_names().map(|(name, _)| name.trim_end_matches('.'));
         for name in published.chain(new_hosts.iter().map(String::as_str)) {
             let mut zones = name.match_indices('.').map(|(index, _)| &name[index + 1..]).chain([name]);
-            if let Some(outage) = zones.find_map(|zone| self.new_outage(&format!("zone/{zone}"))) {
+            let of_zone = zones.find_map(|zone| self.new_outage(&format!("zone/{zone}")));
+            if let Some(outage) = of_zone.or_else(|| self.new_outage(&format!("name/{name}"))) {
                 reasons.push(format!("{name} no longer resolves: {}", outage.cause));
             }
         }

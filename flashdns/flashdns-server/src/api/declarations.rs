@@ -5,12 +5,12 @@ use std::sync::Arc;
 use metadata_store::{MetadataStore as _, Record, Version};
 use photon_projects::DEFAULT_PROJECT;
 use photon_records::declarations::{
-    self, Lister, Listing, Mark, ResourceKind, Schema, v1::ListResourcesRequest,
+    self, Assessor, Lister, Listing, Mark, ResourceKind, Schema, v1::ListResourcesRequest,
 };
 use photon_runtime::GrpcServer;
 use tonic::{Request, Status};
 
-use super::{Api, zone_name};
+use super::{Api, interruptions::ZoneAssessor, zone_name};
 use crate::{
     editor::{EditError, ZoneName},
     metadata::{
@@ -91,6 +91,10 @@ impl Api {
 
 #[tonic::async_trait]
 impl Lister for Api {
+    fn assessor(self: Arc<Self>, request: &Request<()>) -> Result<Option<Box<dyn Assessor>>, Status> {
+        Ok(Some(Box::new(ZoneAssessor(self.reader(request)?))))
+    }
+
     async fn list_resources(&self, request: Request<ListResourcesRequest>) -> Result<Listing, Status> {
         let api = self.reader(&request)?;
         let project = api.resolve(&request.get_ref().project).await?;

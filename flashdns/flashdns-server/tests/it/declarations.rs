@@ -3,7 +3,7 @@
 use flashdns_proto::v1::{self, record_sets_client::RecordSetsClient};
 use photon_records::declarations::{
     Checker, PATH_PREFIX,
-    v1::{Call, Declaration, declarations_client::DeclarationsClient},
+    v1::{Call, CheckCallRequest, Declaration, Inquiry, declarations_client::DeclarationsClient},
 };
 use tonic::{
     Request,
@@ -65,5 +65,41 @@ async fn dry_run_validates_the_records_of_a_future_zone() {
     assert!(conflict.message().contains("CNAME"), "{conflict}");
     assert_eq!(client(&node).resources("").await.unwrap(), []);
     drop(checker);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn inquiry_lists_hidden_records_and_lost_names() {
+    let node = Node::new().await;
+    node.create_zone("example.org").await;
+    node.record_sets().change_record_sets(node.admin(change_www("A", &["192.0.2.1"]))).await.unwrap();
+    let assess = async |call: Call| {
+        let mut request = CheckCallRequest::from(call);
+        request.inquiry = Some(Inquiry::default());
+        let mut checker = Checker::open(client(&node)).await.unwrap();
+        let assessment = checker.check(request).await.unwrap().assessment.unwrap();
+        let reasons = assessment.interruptions.into_iter().map(|found| found.reason);
+        reasons.chain(assessment.outages.into_iter().map(|outage| outage.reference)).collect::<Vec<_>>()
+    };
+    let create = |name: &str| {
+        let zone = v1::CreateZoneRequest { name: name.to_owned(), ..Default::default() };
+        Call::new("/photon.flashdns.v1.Zones/CreateZone", &zone)
+    };
+    let change =
+        |rtype, data| Call::new("/photon.flashdns.v1.RecordSets/ChangeRecordSets", &change_www(rtype, data));
+
+    assert_eq!(assess(create("ww.example.org")).await, [""; 0]);
+    assert_eq!(
+        assess(create("www.example.org")).await,
+        ["the new zone hides record sets, such as www.example.org A"]
+    );
+    assert_eq!(assess(change("A", &[])).await, ["name/www.example.org"]);
+    assert_eq!(
+        assess(change("NS", &["ns.example.net."])).await,
+        [
+            "the NS record at www.example.org hides record sets, such as www.example.org A",
+            "zone/www.example.org"
+        ]
+    );
     node.stop().await;
 }

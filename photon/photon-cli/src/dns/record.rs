@@ -11,6 +11,7 @@ use crate::{
     convention::duration,
     outcome::report,
     output::{Output, Row},
+    question,
 };
 
 const PAGE_SIZE: u32 = 500;
@@ -152,6 +153,8 @@ async fn commit(
     force: bool,
 ) -> Result<v1::ChangeRecordSetsResponse> {
     let error_context = format!("{} {} was not changed", qualify_in_zone(&change.name, zone), change.r#type);
+    let is_deletion = change.data.is_empty();
+    let may_hide = ["NS", "DNAME"].iter().any(|name| change.r#type.eq_ignore_ascii_case(name));
     let request = v1::ChangeRecordSetsRequest {
         zone: absolute(zone),
         changes: vec![change],
@@ -159,6 +162,10 @@ async fn commit(
         force,
         ..Default::default()
     };
+    if is_deletion || may_hide {
+        question::announce_dns_call(&client.announcer, "RecordSets/ChangeRecordSets", &request).await;
+    }
+    question::ask_deferred()?;
     let response = client.record_sets().change_record_sets(client.request(request)).await;
     Ok(response.context(error_context)?.into_inner())
 }

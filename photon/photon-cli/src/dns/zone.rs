@@ -270,9 +270,18 @@ pub(super) async fn run(command: Command, client: FlashDns, output: Output, time
                 comment,
             };
             let response = match selection::project() {
-                None => client.zones().create_zone(client.request(request)).await,
+                None => {
+                    question::announce_dns_call(&client.announcer, "Zones/CreateZone", &request).await;
+                    client.zones().create_zone(client.request(request)).await
+                }
                 Some(project) => {
                     let request = v1::CreateProjectZoneRequest { project, zone: Some(request) };
+                    question::announce_dns_call(
+                        &client.announcer,
+                        "ProjectZones/CreateProjectZone",
+                        &request,
+                    )
+                    .await;
                     client.project_zones().create_project_zone(client.request(request)).await
                 }
             };

@@ -142,6 +142,7 @@ pub(super) async fn run(command: FloatingIpCommand, session: &Session) -> Result
                 ..FloatingIpSpec::default()
             };
             let request = CreateFloatingIpRequest { project: session.project(), spec: Some(spec) };
+            session.announce("FloatingIps/CreateFloatingIp", &request).await;
             let response = floating_ips.create_floating_ip(session.request(request)).await;
             let floating_ip = check_response(response, || "the floating IP was not created".to_owned())?;
             show(floating_ip, &wait, session).await

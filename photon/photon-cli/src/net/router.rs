@@ -236,6 +236,7 @@ pub(super) async fn run(command: RouterCommand, session: &Session) -> Result<()>
             let router_id = router.clone();
             let subnet_id = subnet.clone();
             let request = ConnectSubnetRequest { project, router: router_id, subnet: subnet_id, port };
+            session.announce("Routers/ConnectSubnet", &request).await;
             let response = routers.connect_subnet(session.request(request)).await;
             let is_gateway_in_use =
                 response.as_ref().is_err_and(|status| status.code() == Code::AlreadyExists);
@@ -301,6 +302,7 @@ async fn create(args: Create, session: &Session) -> Result<()> {
     let snat = no_snat.then_some(false);
     let spec = RouterSpec { name: Some(name.clone()), description, snat, ..settings.spec() };
     let request = CreateRouterRequest { project: session.project(), spec: Some(spec), subnets };
+    session.announce("Routers/CreateRouter", &request).await;
     let response = session.client.routers().create_router(session.request(request)).await;
     let router = check_response(response, || format!("router {name} was not created"))?;
     wait_and_print(router, &wait, session).await

@@ -9,7 +9,8 @@ const ASSESSED = new RegExp(
     "Update(LoadBalancer|Site|Listener|Pool|Member|Policy|Certificate|Network|Subnet|Port|Router|AddressGroup|FloatingIp)",
     "Delete(Listener|Member|Port|Rule|FloatingIp|Instance)",
     "(Stop|Restart|Pause|Move|Rebuild)Instance",
-    "CreatePolicy|DisconnectSubnet|DetachInterface|RestoreSnapshot",
+    "Create(Policy|Router|FloatingIp)|(Connect|Disconnect)Subnet|DetachInterface|RestoreSnapshot",
+    "CreateZone|CreateProjectZone|ChangeRecordSets",
   ].join("|")})$`,
 );
 

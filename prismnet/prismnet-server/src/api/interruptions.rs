@@ -35,8 +35,10 @@ pub(super) struct PortAssessor {
 
 /// Whether a change can take anything away. The others need no view, which costs a scan of all records.
 fn may_interrupt(change: &RecordChange) -> bool {
-    let Some((key, before)) = keys::parse_record_key(&change.key).zip(change.before.as_ref()) else {
-        return false;
+    let Some(key) = keys::parse_record_key(&change.key) else { return false };
+    // A new router or floating IP changes the address from which connections leave.
+    let Some(before) = &change.before else {
+        return matches!(key, RecordKey::Router(_) | RecordKey::FloatingIp(_));
     };
     let Some(after) = &change.after else { return true };
     match key {

@@ -8,8 +8,9 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
+use ipnet::IpNet;
 use photon_records::declarations::v1::{Assessment, Dependency, Interruption, Outage};
-use prismnet_fabric::Hop;
+use prismnet_fabric::{Hop, reserved::NAT_NETWORK};
 use uuid::Uuid;
 
 use super::{Outcome, QueryEndpoint, ReachabilityQuery, TenantView, Traffic, view::is_system_port};
@@ -77,6 +78,7 @@ impl Comparison<'_> {
                 assessment.outages.push(Outage::new(reference, format!("port {name} {event}")));
                 reasons.extend((!is_deleted).then_some(event));
             }
+            reasons.extend(self.new_source_address(id, old));
             reasons.extend(self.lost_routes(old));
             reasons.extend(self.lost_forwards(id, old, new));
             reasons.extend(self.lost_rules(old, new));
@@ -117,6 +119,14 @@ impl Comparison<'_> {
         lost.map(|(_, address)| (address, is_deleted(address))).collect()
     }
 
+    fn new_source_address(&self, id: Uuid, port: &PortRecord) -> Option<String> {
+        let known = self.before.floating_ips(id);
+        let (_, address) = self.after.floating_ips(id).into_iter().find(|entry| !known.contains(entry))?;
+        let is_translated = matches!(default_route(self.before, port)?, Hop::Outside { from: Some(_), .. });
+        is_translated
+            .then(|| format!("loses its connections to the outside, which then sees floating IP {address}"))
+    }
+
     fn lost_routes(&self, port: &PortRecord) -> Vec<String> {
         let network = |view: &TenantView| {
             view.fabric.networks.get(&view.desired.networks.get(&port.network)?.vni).cloned()
@@ -150,10 +160,24 @@ impl Comparison<'_> {
     }
 
     fn lost_forwards(&self, id: Uuid, old: &PortRecord, new: &PortRecord) -> Vec<String> {
+        // Forwarded ports lead to the lowest address, as DHCP does, but the guest learns of a new one later.
+        let target = |port: &PortRecord| {
+            port.addresses.iter().map(|fixed| fixed.address).filter(IpAddr::is_ipv4).min()
+        };
+        if let Some(address) = target(new).filter(|_| !old.forwards.is_empty() && target(new) != target(old))
+        {
+            return vec![format!("its forwarded ports lead to {address}, which the guest does not have yet")];
+        }
+        // The guest's replies take its default route.
+        let uses_nat =
+            |view| matches!(default_route(view, old), Some(Hop::Outside { network: NAT_NETWORK, .. }));
         let is_removal = new.forwards.iter().all(|forward| old.forwards.contains(forward));
         let is_lost = |forward: &&ForwardRecord| {
             if !new.forwards.contains(forward) {
                 return !is_removal;
+            }
+            if uses_nat(self.before) && !uses_nat(self.after) {
+                return true;
             }
             let traffic = traffic(forward.protocol == UDP, forward.first_port);
             let clients = self.clients(old);
@@ -233,6 +257,11 @@ fn is_up(view: &TenantView, port: &PortRecord) -> bool {
     is_attached
         && port.is_enabled
         && view.desired.networks.get(&port.network).is_some_and(|network| network.is_enabled)
+}
+
+fn default_route(view: &TenantView, port: &PortRecord) -> Option<Hop> {
+    let network = view.fabric.networks.get(&view.desired.networks.get(&port.network)?.vni)?;
+    network.routes.get(&IpNet::default()).copied()
 }
 
 fn traffic(is_udp: bool, port: u16) -> Traffic {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use photon_records::declarations::v1::Dependency;
 
 use super::*;
+use crate::metadata::records::FixedAddress;
 
 const NOTHING: [&str; 0] = [];
 
@@ -81,7 +82,12 @@ fn forwarded_port_depends_on_nat() {
 
     assert!(lines.contains(&owned("web-1: forwarded port 8080 stops answering")), "{lines:?}");
     assert!(lines.contains(&owned("web-2: loses its route to the outside")), "{lines:?}");
+    let (lines, _) = fixture.after(|fixture| _ = fixture.add_gateway_router());
+    assert!(lines.contains(&owned("web-1: forwarded port 8080 stops answering")), "{lines:?}");
     assert_eq!(fixture.after_port_update(|port| port.forwards.clear()).0, NOTHING);
+    let lower = FixedAddress { subnet: fixture.shop.1, address: ip("10.0.1.4") };
+    let (lines, _) = fixture.after_port_update(|port| port.addresses.push(lower));
+    assert_eq!(lines, ["web-1: its forwarded ports lead to 10.0.1.4, which the guest does not have yet"]);
 }
 
 #[test]
