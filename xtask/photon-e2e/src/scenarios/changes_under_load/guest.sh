@@ -17,7 +17,8 @@ write_next() {
     next=$(($2 + 1))
     printf '%-511s\n' $next > /sector
     dd if=/sector of=/dev/vdb bs=512 seek=$((next % 16)) conv=notrunc,fsync status=none || return
-    echo "volume had $1 to $2."
+    read -r uptime _ < /proc/uptime
+    echo "volume had $1 to $2 at $uptime s"
 }
 # In the foreground, which saves the CPU time of the loop that init would run next.
 while usleep 500000; do

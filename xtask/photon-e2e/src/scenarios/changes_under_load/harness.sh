@@ -26,6 +26,7 @@ declare -A clients_of=(
     [site shop]='https https-open'
     [site docs]='docs docs-http'
     [site blog]='crew-https crew-https-open'
+    [site door]='door door-open'
     [listener door-6007]='door door-open'
     [instance web-1]='volume forward forward-open peer peer-open'
     [port web-1]='forward forward-open peer peer-open'

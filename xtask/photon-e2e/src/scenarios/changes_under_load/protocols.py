@@ -319,29 +319,25 @@ class Volume(Client):
     """Follows the writer of guest.sh in the console logs on the nodes' disks, so it needs no network and no service."""
 
     ROUND = 1
-    REPORT = re.compile(rb"volume had (\d+) to (\d+)\.")
+    REPORT = re.compile(rb"volume had (\d+) to (\d+) at ([\d.]+) s")
 
     def __init__(self, instance: str) -> None:
         self.instance = instance
-        self.last_reports: dict[Path, tuple[int, int]] = {}
+        self.seen: set[tuple[bytes, bytes, bytes]] = set()
 
     def poll(self) -> list[tuple[int, int]]:
-        """Returns the lowest and highest number of each log's last report, if it is new."""
+        """Returns the lowest and highest number of each new report. A move copies the log with the old ones."""
         instance_id = Path(f"{self.instance}.id").read_text().strip()
         reports = []
         for log in Path().glob(f"n?/plasmavmc/guests/{instance_id}/console.log"):
             try:
                 with log.open("rb") as file:
-                    file.seek(max(0, log.stat().st_size - 1024))
+                    file.seek(max(0, log.stat().st_size - 4096))
                     matches = self.REPORT.findall(file.read())
             except FileNotFoundError:
                 continue
-            if not matches:
-                continue
-            report = (int(matches[-1][0]), int(matches[-1][1]))
-            if report not in self.last_reports.values():
-                reports.append(report)
-            self.last_reports[log] = report
+            reports += [(int(match[0]), int(match[1])) for match in matches if match not in self.seen]
+            self.seen.update(matches)
         return reports
 
     def attempt(self) -> None:

@@ -138,5 +138,5 @@ create_vma() {
 }
 
 # edit SCRIPT: writes next.toml, which is the project file with the changes of a sed script.
-edit() { sed -E "$1" shop.toml > next.toml && ! cmp -s shop.toml next.toml; }
-revert() { shop apply shop.toml --prune --yes "$@"; }
+edit() { sed -E "$1" project.toml > next.toml && ! cmp -s project.toml next.toml; }
+revert() { shop apply project.toml --prune --yes "$@"; }
