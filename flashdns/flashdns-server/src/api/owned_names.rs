@@ -110,18 +110,26 @@ impl Api {
         let project = entry.project_id.as_str();
         let location = self.locate(&entry.name).await?;
         let Location { name, record: zone, .. } = &location;
-        if !project.is_empty() {
-            if self.editor.owner(zone).await?.is_none_or(|owner| owner.project != project) {
-                let cause = format!("{name} is not in a zone of the project");
-                return Err(status::needs_zone(Code::PermissionDenied, &cause));
-            }
-            let set =
-                RecordSetRecord { name: name.to_string(), rtype: "A".to_owned(), ttl_s: 0, data: Vec::new() };
-            self.editor.for_member(Some(project)).check_records(&zone.name, &[&set]).await?;
-        }
         let owner = self.editor.name_owner(zone.id, name.as_wire()).await?;
         let is_own =
             |owner: &NameOwner| owner.purpose == Purpose::Addresses && owner.holder.service == service;
+        if !project.is_empty() {
+            // A published name outlasts a later grant, and the zone's return to the operator.
+            let is_published = owner.as_ref().is_some_and(|owner| is_own(owner) && owner.project == project);
+            if !self.editor.owner(zone).await?.map_or(is_published, |owner| owner.project == project) {
+                let cause = format!("{name} is not in a zone of the project");
+                return Err(status::needs_zone(Code::PermissionDenied, &cause));
+            }
+            if !is_published {
+                let set = RecordSetRecord {
+                    name: name.to_string(),
+                    rtype: "A".to_owned(),
+                    ttl_s: 0,
+                    data: Vec::new(),
+                };
+                self.editor.for_member(Some(project)).check_records(&zone.name, &[&set]).await?;
+            }
+        }
         if owner.as_ref().is_some_and(is_own)
             || (project.is_empty() && listed.names.contains(&name.to_string()))
         {

@@ -302,3 +302,20 @@ async fn write_that_takes_an_address_away_gets_a_note() {
     let notes = cloud.notes_on("dev", "NS", "ns.example.net.").await;
     assert!(notes.concat().contains("api.dev.example.org.: no longer has an address"), "{notes:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn published_name_stays_until_its_zone_goes_to_another_project() {
+    let cloud = Cloud::start().await;
+    let Cloud { a, b, .. } = &cloud;
+    assert_eq!(cloud.create(a, ZONE).await, Code::Ok);
+    assert_eq!(cloud.publish(id(a), &["shop.example.org"]).await, NONE);
+
+    assert_eq!(cloud.assign(ZONE, "").await, Code::Ok);
+    assert_eq!(cloud.publish(id(a), &["shop.example.org", "new.example.org"]).await.len(), 1);
+    assert!(cloud.stored("shop", "A").await.is_some());
+    assert!(cloud.stored("new", "A").await.is_none());
+
+    assert_eq!(cloud.assign(ZONE, id(b)).await, Code::Ok);
+    assert_eq!(cloud.publish(id(a), &["shop.example.org"]).await.len(), 1);
+    assert!(cloud.stored("shop", "A").await.is_none());
+}
