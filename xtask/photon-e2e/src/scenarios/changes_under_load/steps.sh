@@ -65,6 +65,11 @@ import_blank_image() {
 }
 newest_backup() { shop -o json vm backup list | jq -er '.[0].id'; }
 
+web_answers() { at app socat -u /dev/null TCP:10.1.0.10:8080,connect-timeout=1; }
+last_write() { shop vm logs web-1 --last 256 | grep -aoP 'volume had \d+ to \K\d+(?= at)' | tail -1; }
+has_written() { (($(last_write) >= $1)); }
+wait_for_writes() { eventually has_written $(($(last_write) + 3)); }
+
 # Restarts web-1 with replicas of its disks, unless it has them.
 replicate_web() {
     has_replica && return
@@ -75,7 +80,7 @@ replicate_web() {
 has_replica() { [[ $(shop -o json vm volume show data | jq '.copies | length') -gt 0 ]]; }
 
 key_of() { jq -r .access_key "$1.s3"; }
-disk_of() { photon -o json storage disk list | jq -er --arg node "/$1/" '.[] | select(.folder | contains($node)) | .id'; }
+disk_of() { photon -o json storage disk list | jq -er --arg host "//192.168.1.$((9 + ${1#n})):" '.[] | select(.address | contains($host)) | .id'; }
 replicate_bucket() {
     photon storage replication set shop-data s3://offsite/shop --project shop --endpoint https://192.168.1.10:9000 --ca ca.crt \
         --access-key "$(key_of crew)" --secret-key-file crew.secret
@@ -119,7 +124,8 @@ end_node() {
     unset "pids[$1]"
     at router ip link delete "to-$1" || return
     ip netns delete "$1" || return
-    rm -r "$1" "$1.toml"
+    rm -r "$1" || return
+    if disk_of "$1" > disk.id; then eventually photon storage disk remove "$(< disk.id)" --yes; fi
 }
 
 # operator ARGUMENTS...: photon at n1. Commands that keep running go to the background, and those of a node run at that node.
