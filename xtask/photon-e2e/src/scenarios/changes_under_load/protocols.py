@@ -33,7 +33,7 @@ class Interruption(Exception):
 
 
 class GracefulClose(Interruption):
-    """The server has ended an open connection with `Connection: close`, so no request failed."""
+    """The server closed an open connection with `Connection: close`, so no request failed."""
 
 
 def require(condition: object, message: str) -> None:
@@ -179,7 +179,7 @@ class Https(Client):
         if not self.stays_open:
             self.reset()
         elif not self.connection.sock:
-            raise GracefulClose("the server has ended the connection")
+            raise GracefulClose("the server sent `Connection: close`")
 
     def reset(self) -> None:
         if self.connection:

@@ -128,7 +128,8 @@ end_node() {
     if disk_of "$1" > disk.id; then eventually photon storage disk remove "$(< disk.id)" --yes; fi
 }
 
-# operator ARGUMENTS...: photon at n1. Commands that keep running go to the background, and those of a node run at that node.
+# operator ARGUMENTS...: photon at n1. Commands that keep running go to the background, and those of a node run
+# at that node.
 operator() {
     case "$1 $2" in
         'up --data') start_node "${@:3}" ;;
