@@ -10,7 +10,7 @@ use std::{
 
 use ipnet::IpNet;
 use photon_records::declarations::v1::{Assessment, Dependency, Interruption, Outage};
-use prismnet_fabric::{Hop, reserved::NAT_NETWORK};
+use prismnet_fabric::{Hop, Vni, reserved::NAT_NETWORK};
 use uuid::Uuid;
 
 use super::{Outcome, QueryEndpoint, ReachabilityQuery, TenantView, Traffic, view::is_system_port};
@@ -79,7 +79,7 @@ impl Comparison<'_> {
                 reasons.extend((!is_deleted).then_some(event));
             }
             reasons.extend(self.new_source_address(id, old));
-            reasons.extend(self.lost_routes(old));
+            reasons.extend(self.lost_routes(id, old));
             reasons.extend(self.lost_forwards(id, old, new));
             reasons.extend(self.lost_rules(old, new));
         }
@@ -112,28 +112,31 @@ impl Comparison<'_> {
 
     /// Returns each address with whether it is released.
     fn lost_floating_ips(&self, id: Uuid) -> Vec<(IpAddr, bool)> {
-        let kept = self.after.floating_ips(id);
-        let lost = self.before.floating_ips(id).into_iter().filter(|entry| !kept.contains(entry));
+        let kept = working_floating_ips(self.after, id);
+        let lost = working_floating_ips(self.before, id).into_iter().filter(|entry| !kept.contains(entry));
         let is_deleted =
             |address| self.after.desired.floating_ips.values().all(|record| record.address != address);
         lost.map(|(_, address)| (address, is_deleted(address))).collect()
     }
 
     fn new_source_address(&self, id: Uuid, port: &PortRecord) -> Option<String> {
-        let known = self.before.floating_ips(id);
-        let (_, address) = self.after.floating_ips(id).into_iter().find(|entry| !known.contains(entry))?;
+        let known = working_floating_ips(self.before, id);
+        let (_, address) =
+            working_floating_ips(self.after, id).into_iter().find(|entry| !known.contains(entry))?;
         let is_translated = matches!(default_route(self.before, port)?, Hop::Outside { from: Some(_), .. });
         is_translated
             .then(|| format!("loses its connections to the outside, which then sees floating IP {address}"))
     }
 
-    fn lost_routes(&self, port: &PortRecord) -> Vec<String> {
+    fn lost_routes(&self, id: Uuid, port: &PortRecord) -> Vec<String> {
         let network = |view: &TenantView| {
             view.fabric.networks.get(&view.desired.networks.get(&port.network)?.vni).cloned()
         };
         let Some((old, new)) = network(self.before).zip(network(self.after)) else { return Vec::new() };
         let has_family =
             |address: IpAddr| port.addresses.iter().any(|fixed| fixed.address.is_ipv4() == address.is_ipv4());
+        // A floating IP is the port's source address whatever the router has, and its loss is reported by itself.
+        let has_own_address = !working_floating_ips(self.before, id).is_empty();
         let mut reasons = Vec::new();
         for fixed in &port.addresses {
             let gateway = |view: &TenantView| view.desired.subnets.get(&fixed.subnet)?.gateway;
@@ -142,7 +145,9 @@ impl Comparison<'_> {
         }
         for (prefix, hop) in old.routes.iter().filter(|(prefix, _)| has_family(prefix.addr())) {
             let is_default = prefix.prefix_len() == 0;
-            match (hop, new.routes.get(prefix)) {
+            match (hop, new.routes.get(prefix).filter(|next| is_passable(self.after, **next))) {
+                _ if !is_passable(self.before, *hop) => {}
+                (Hop::Outside { .. }, _) if has_own_address && prefix.addr().is_ipv4() => {}
                 (_, Some(next)) if next == hop => {}
                 (Hop::Outside { .. }, Some(_)) if is_default => {
                     reasons
@@ -201,7 +206,7 @@ impl Comparison<'_> {
                     let group = self.before.desired.address_groups.get(&id);
                     prefixes.extend(group.iter().flat_map(|group| &group.prefixes));
                 }
-                RemoteRecord::Anybody | RemoteRecord::Group(_) => {}
+                _ => {}
             }
         }
         let addresses = prefixes.iter().filter_map(|prefix| prefix.hosts().next());
@@ -216,8 +221,9 @@ impl Comparison<'_> {
         }
         let kept: Vec<_> = rules(self.after, &new.groups).collect();
         if !old.is_guarded {
-            let admits_all =
-                |rule: &&RuleRecord| !rule.is_egress && rule.protocol.is_none() && is_anybody(rule.remote);
+            let admits_all = |rule: &&RuleRecord| {
+                !rule.is_egress && rule.protocol.is_none() && matches_all_peers(rule.remote)
+            };
             return (!kept.iter().any(admits_all))
                 .then(|| "gets only the traffic that its groups allow".to_owned());
         }
@@ -259,6 +265,22 @@ fn is_up(view: &TenantView, port: &PortRecord) -> bool {
         && view.desired.networks.get(&port.network).is_some_and(|network| network.is_enabled)
 }
 
+fn is_enabled(view: &TenantView, vni: Vni) -> bool {
+    view.fabric.networks.get(&vni).is_none_or(|network| network.is_enabled)
+}
+
+/// Whether the external network of a route forwards packets.
+fn is_passable(view: &TenantView, hop: Hop) -> bool {
+    match hop {
+        Hop::Outside { network, .. } => is_enabled(view, network),
+        Hop::Network(_) | Hop::Port(_) => true,
+    }
+}
+
+fn working_floating_ips(view: &TenantView, port: Uuid) -> Vec<(Vni, IpAddr)> {
+    view.floating_ips(port).into_iter().filter(|(vni, _)| is_enabled(view, *vni)).collect()
+}
+
 fn default_route(view: &TenantView, port: &PortRecord) -> Option<Hop> {
     let network = view.fabric.networks.get(&view.desired.networks.get(&port.network)?.vni)?;
     network.routes.get(&IpNet::default()).copied()
@@ -279,7 +301,7 @@ fn rules<'a>(view: &'a TenantView, groups: &'a BTreeSet<Uuid>) -> impl Iterator<
     pages.flat_map(|page| page.rules.values())
 }
 
-fn is_anybody(remote: RemoteRecord) -> bool {
+fn matches_all_peers(remote: RemoteRecord) -> bool {
     match remote {
         RemoteRecord::Prefix(prefix) => prefix.prefix_len() == 0,
         other => other == RemoteRecord::Anybody,
@@ -290,7 +312,7 @@ fn is_anybody(remote: RemoteRecord) -> bool {
 fn includes(wide: &RuleRecord, narrow: &RuleRecord) -> bool {
     let has_remote = match (wide.remote, narrow.remote) {
         (RemoteRecord::Prefix(wide), RemoteRecord::Prefix(narrow)) => wide.contains(&narrow),
-        (wide, narrow) => is_anybody(wide) || wide == narrow,
+        (wide, narrow) => matches_all_peers(wide) || wide == narrow,
     };
     let has_ports = wide.first_port.unwrap_or(0) <= narrow.first_port.unwrap_or(0)
         && wide.last_port.unwrap_or(u16::MAX) >= narrow.last_port.unwrap_or(u16::MAX);

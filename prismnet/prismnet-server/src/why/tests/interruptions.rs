@@ -104,3 +104,17 @@ fn disabled_router_lists_the_ports_behind_it() {
     assert_eq!(lines.len(), 3, "{lines:?}");
     assert!(lines.contains(&owned("db-1: loses its route to 10.0.1.0/24")), "{lines:?}");
 }
+
+#[test]
+fn disabled_external_network_lists_the_ports_that_use_it() {
+    let mut fixture = fixture();
+    fixture.add_gateway_router();
+
+    let (lines, _) = fixture.after(|fixture| {
+        let office = NetworkRecord::clone(&fixture.view.desired.networks[&fixture.office.0]);
+        let key = keys::object(Kind::Network, OTHER_PROJECT, fixture.office.0);
+        fixture.put(key, &NetworkRecord { is_enabled: false, ..office });
+    });
+
+    assert_eq!(lines, ["web-1: loses its route to the outside", "web-2: loses its route to the outside"]);
+}
