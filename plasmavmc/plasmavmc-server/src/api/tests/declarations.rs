@@ -83,7 +83,7 @@ async fn dry_run_replaces_an_instance_without_touching_ports_or_capacity() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stop_is_an_outage_only_of_a_running_instance() {
     let server = TestServer::start().await;
-    server.launch(&server.admin, "web").await;
+    launch_declared(&server, "web").await;
     let mut checker =
         Checker::open(DeclarationsClient::new(server.channel_for(&server.admin))).await.unwrap();
     let stop = v1::StopInstanceRequest { instance: "web".to_owned(), ..Default::default() };
