@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::needs;
 
 const SLOWEST_COUNT: usize = 8;
-/// The end of a failure's output that the summary repeats, for readers who have only the tail of a CI log.
-const EXCERPT_LINES: usize = 12;
+/// The summary repeats this many lines from each end of a failure, for readers who have only the tail of a
+/// CI log.
+const EXCERPT_LINES: usize = 8;
 const EXCERPT_LINE_CHARS: usize = 400;
 
 /// The result of a check.
@@ -94,14 +95,17 @@ pub fn counts(outcomes: &[Outcome]) -> String {
     format!("{passed} passed, {failed} failed, {skipped} skipped")
 }
 
-/// Returns the lines starting at the first panic or error, or else the last lines.
+/// Returns the lines starting at the first panic or error, and the last lines, which have a script's cause.
 fn excerpt(output: &str) -> String {
     let lines: Vec<_> = output.lines().filter(|line| !line.trim().is_empty()).collect();
     let cause = lines.iter().position(|line| line.contains(" panicked at ") || line.starts_with("error: "));
-    let first = cause.unwrap_or_else(|| lines.len().saturating_sub(EXCERPT_LINES));
-    let lines = lines[first..].iter().take(EXCERPT_LINES);
-    let lines: Vec<String> = lines.map(|line| line.chars().take(EXCERPT_LINE_CHARS).collect()).collect();
-    lines.join("\n    ")
+    let first = cause.unwrap_or_else(|| lines.len().saturating_sub(2 * EXCERPT_LINES));
+    let mut lines = lines[first..].to_vec();
+    if lines.len() > 2 * EXCERPT_LINES {
+        lines.splice(EXCERPT_LINES..lines.len() - EXCERPT_LINES, ["…"]);
+    }
+    let shorten = |line: &str| line.chars().take(EXCERPT_LINE_CHARS).collect::<String>();
+    lines.into_iter().map(shorten).collect::<Vec<_>>().join("\n    ")
 }
 
 #[cfg(test)]
@@ -138,6 +142,13 @@ mod tests {
         let text = render(&outcomes);
         assert!(text.starts_with("\nFailed: a\n    error: lost a write\n"), "{text}");
         assert!(text.ends_with("repeat with: run a\n\n0 passed, 1 failed, 0 skipped"), "{text}");
+    }
+
+    #[test]
+    fn excerpt_of_a_long_error_has_both_ends() {
+        let text = excerpt(&format!("error: the script failed\n{}line 7 failed", "progress\n".repeat(50)));
+        assert!(text.starts_with("error: the script failed\n") && text.ends_with("line 7 failed"), "{text}");
+        assert_eq!(text.lines().count(), 2 * EXCERPT_LINES + 1);
     }
 
     #[test]
