@@ -132,6 +132,8 @@ pub(crate) enum Route {
     Local,
     /// This node forwards it to the leader.
     Forward,
+    /// This node proposes it, and forwards it if it has just lost its leadership or its lease.
+    LocalFirst,
 }
 
 /// The outcome of a write.
@@ -227,13 +229,19 @@ impl Region {
     ) -> Result<Outcome, RequestError> {
         let bytes = request.encoded_len();
         let encode = || request.encode_to_vec().into();
-        let response = match route {
-            Route::Local => self.proposals.propose_for(share, frees_space, bytes, encode).await?,
-            Route::Forward => {
-                Box::pin(self.proposals.propose_anywhere_for(share, frees_space, bytes, encode)).await?
+        if route != Route::Forward {
+            match self.proposals.propose_for(share, frees_space, bytes, encode).await {
+                Err(NotProposed::Failed(ProposeError::NotLeader { .. } | ProposeError::Unavailable))
+                    if route == Route::LocalFirst =>
+                {
+                    // Without a leader, this fails while it is still certain that nothing was written.
+                    Box::pin(self.read_index()).await?;
+                }
+                response => return decode_outcome(response?),
             }
-        };
-        decode_outcome(response)
+        }
+        let forwarding = self.proposals.propose_anywhere_for(share, frees_space, bytes, encode);
+        decode_outcome(Box::pin(forwarding).await?)
     }
 
     /// Writes to a namespace of the given mode. `command` builds the command from the namespace's current id.

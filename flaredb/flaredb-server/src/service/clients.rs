@@ -55,8 +55,11 @@ impl ClientKind {
 
     /// Chooses the route of a unary write.
     pub(super) async fn route(self, region: &Region) -> Result<Route, RequestError> {
-        if self == Self::Native || region.check_leader().is_ok() {
+        if self == Self::Native {
             return Ok(Route::Local);
+        }
+        if region.check_leader().is_ok() {
+            return Ok(Route::LocalFirst);
         }
         // The write is checked and timestamped against this replica, which must be current. A follower
         // without a leader also fails here, while it is still certain that nothing was written.

@@ -1,13 +1,13 @@
 //! Followers forward the writes of generated clients, and redirect `flaredb-client`.
 
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 use flaredb_proto::v1::{
     CasDeleteRequest, CasRequest, CommitRequest, CreateNamespaceRequest, DeleteNamespaceRequest, ErrorDetail,
     NamespaceMode, RawDeleteRequest, RawGetRequest, RawPutRequest, Write, error_detail::Kind,
     kv_cas_client::KvCasClient, kv_raw_client::KvRawClient, namespaces_client::NamespacesClient, write::Op,
 };
-use futures::stream;
+use futures::{future::join_all, stream};
 use prost::Message as _;
 use tonic::{Code, Request, Status};
 
@@ -76,6 +76,33 @@ async fn every_node_accepts_unary_writes() {
         write_eventual(caller, reader).await;
         namespaces.delete_namespace(DeleteNamespaceRequest { name: name() }).await.unwrap();
     }
+    for node in nodes {
+        node.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_unary_write_fails_while_the_leader_hands_over() {
+    let cloud = Cloud::new();
+    let nodes = start_cluster(&cloud, 3).await;
+    let client = cloud.client(&nodes);
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
+    let is_done = Cell::new(false);
+    let writers = nodes.iter().map(async |node| {
+        let mut cas = KvCasClient::new(node.caller(&cloud.operator()).await);
+        while !is_done.get() {
+            cas.commit(put("notes", "k")).await.unwrap();
+        }
+    });
+    let handovers = async {
+        for id in [1, 2, 3, 1, 2, 3] {
+            wait_for("the node leads", async || client.cluster().transfer_leader(id).await.ok()).await;
+        }
+        is_done.set(true);
+    };
+
+    tokio::join!(join_all(writers), handovers);
+
     for node in nodes {
         node.stop().await;
     }
