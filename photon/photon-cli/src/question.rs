@@ -99,9 +99,9 @@ pub(crate) async fn announce_dns_call(announcer: &Announcer, method: &str, reque
     Box::pin(announcer.announce(vec![calls.into()], &project, &Reporter::Terminal)).await;
 }
 
-/// Prints the sites that depend on a `bucket` or a `zone`.
-pub(crate) async fn announce_deletion(announcer: &Announcer, kind: &str, name: &str) {
-    let outage = Outage::deletion(kind, name);
+/// Prints the sites that serve a bucket.
+pub(crate) async fn announce_bucket_deletion(announcer: &Announcer, name: &str) {
+    let outage = Outage::deletion("bucket", name);
     let project = selection::project().unwrap_or_default();
     Box::pin(announcer.announce(vec![outage.into()], &project, &Reporter::Terminal)).await;
 }

@@ -31,7 +31,7 @@ struct Question {
     project: String,
     /// Pairs of a path and a request.
     calls: Vec<(String, Value)>,
-    /// Pairs of a kind, `bucket` or `zone`, and a name.
+    /// Pairs of a kind, such as `bucket`, and a name.
     deletions: Vec<(String, String)>,
 }
 

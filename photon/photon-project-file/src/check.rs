@@ -31,7 +31,8 @@ use crate::{
     wire::{self, Service},
 };
 
-/// Validates all steps, adds their interruptions, and removes the updates that only spell the current values differently.
+/// Validates all steps, adds their interruptions, and removes the updates that only spell the current values
+/// differently.
 pub(crate) async fn check(plan: &mut Plan<'_>, cloud: &Cloud) -> Result<()> {
     let mut dry_run = DryRun::new(cloud);
     let mut secrets = Secrets::new();
@@ -46,7 +47,7 @@ pub(crate) async fn check(plan: &mut Plan<'_>, cloud: &Cloud) -> Result<()> {
         let result = Box::pin(dry_run.step(&job)).await;
         let responses = excuse_vanished(result, step).map_err(|error| locate(error, plan, step))?;
         let found = Box::pin(mem::take(&mut dry_run.collector).finish(&mut dry_run)).await;
-        interruptions.push(step.merge_interruptions(found));
+        interruptions.push(plan.merge_interruptions(step, found));
         is_needed.push(!changes_nothing(step, &responses));
         if step.resource.id.kind == "access-key" && step.action == Action::Create {
             secrets.insert(step.resource.id.name.clone(), calls::credentials(&responses));
@@ -156,7 +157,7 @@ impl<'a> DryRun<'a> {
         {
             secret_file::ensure_free(&path, step.current.map(|current| current.row["id"].text()))?;
         }
-        if step.action == Action::Delete && ["bucket", "zone"].contains(&kind.name) {
+        if step.action == Action::Delete && kind.name == "bucket" {
             self.collector = Collector::with_outages(vec![v1::Outage::deletion(kind.name, job.name())]);
         }
         let mut responses = Vec::new();

@@ -27,7 +27,7 @@ const KINDS: &[ResourceKind] = &[ZONE, RECORD_SET];
 
 const METHODS: &[(&str, &[&str])] = &[
     ("Zones", &["CreateZone", "GetZone", "ListZones", "UpdateZone", "DeleteZone"]),
-    ("ProjectZones", &["CreateProjectZone"]),
+    ("ProjectZones", &["CreateProjectZone", "AssignZone"]),
     ("RecordSets", &["ListRecordSets", "GetRecordSet", "ChangeRecordSets"]),
 ];
 

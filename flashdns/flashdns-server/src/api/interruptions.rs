@@ -1,7 +1,8 @@
 //! Works out which names a checked call keeps from resolving.
 //!
 //! Deleting a record set is the call's purpose, so only the load balancers with that name are affected. A subzone,
-//! a delegation or a DNAME also hides record sets that the call does not name.
+//! a delegation or a DNAME also hides record sets that the call does not name, and a zone's new project displaces
+//! the names that other projects manage in it.
 
 use std::iter::successors;
 
@@ -19,6 +20,7 @@ use crate::{
     metadata::{
         keys,
         records::{RecordSetRecord, ZoneRecord},
+        settings::Settings,
     },
     text,
 };
@@ -82,6 +84,32 @@ impl ZoneAssessor {
         Ok(None)
     }
 
+    async fn add_displaced_names(
+        &self,
+        zone: &ZoneRecord,
+        settings: &Settings,
+        assessment: &mut Assessment,
+    ) -> Result<(), EditError> {
+        let Some(owner) = &settings.owner else { return Ok(()) };
+        if self.0.editor.owner(zone).await?.is_some_and(|former| former.project == owner.project) {
+            return Ok(());
+        }
+        let cause = format!("zone {} goes to another project", plain(&zone.name));
+        for (_, managed) in self.0.editor.name_owners(&keys::name_owners(zone.id)).await? {
+            if managed.project.is_empty() || managed.project == owner.project {
+                continue;
+            }
+            let name = plain(&managed.name);
+            if managed.holder.service == "fiberlb" {
+                assessment.outages.push(Outage::new(format!("name/{name}"), &cause));
+            } else {
+                let reason = format!("{name} no longer resolves: {cause}");
+                assessment.interruptions.push(Interruption::new("zone", plain(&zone.name), reason));
+            }
+        }
+        Ok(())
+    }
+
     async fn find(
         &self,
         store: &dyn MetadataStore,
@@ -93,6 +121,8 @@ impl ZoneAssessor {
         };
         let Some(zone) = change.after.as_ref().map(|record| record.decode::<ZoneRecord>()).transpose()?
         else {
+            let deleted = change.before.as_ref().map(|record| record.decode::<ZoneRecord>()).transpose()?;
+            assessment.outages.extend(deleted.map(|zone| Outage::deletion("zone", &zone.name)));
             return Ok(assessment);
         };
         if change.before.is_none() {
@@ -100,7 +130,12 @@ impl ZoneAssessor {
             return Ok(assessment);
         }
         for change in changes {
-            add_row_change(store, &zone, change, &mut assessment).await?;
+            match &change.after {
+                Some(settings) if change.key == keys::settings(zone.id) => {
+                    self.add_displaced_names(&zone, &settings.decode()?, &mut assessment).await?;
+                }
+                _ => add_row_change(store, &zone, change, &mut assessment).await?,
+            }
         }
         Ok(assessment)
     }

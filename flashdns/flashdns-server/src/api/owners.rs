@@ -75,7 +75,7 @@ impl Api {
     pub(super) async fn ensure_zone_unused(&self, name: &ZoneName) -> Result<(), Status> {
         let deadline = Instant::now() + RELEASE_TIMEOUT;
         while let Some(user) = self.first_user(name).await? {
-            if dry_run::skips("whether a resource still has its name in the zone") {
+            if dry_run::skips_taken_name() {
                 break;
             }
             if Instant::now() >= deadline {

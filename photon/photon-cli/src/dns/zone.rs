@@ -333,6 +333,7 @@ async fn show_zone(client: &FlashDns, zone: &str, output: Output) -> Result<()> 
 
 async fn assign(client: &FlashDns, zone: &str, project: String, output: Output) -> Result<()> {
     let request = v1::AssignZoneRequest { name: absolute(zone), project };
+    question::announce_dns_call(&client.announcer, "ProjectZones/AssignZone", &request).await;
     let response = client.project_zones().assign_zone(client.request(request)).await;
     print_zone(response.with_context(|| format!("the owner of zone {zone} was not changed"))?, output)
 }
@@ -376,14 +377,14 @@ async fn update(
 }
 
 async fn delete(client: &FlashDns, zone: &str, yes: bool, force: bool, if_version: u64) -> Result<()> {
-    question::announce_deletion(&client.announcer, "zone", &absolute(zone)).await;
+    let request = v1::DeleteZoneRequest { name: absolute(zone), expected_version: if_version, force };
+    question::announce_dns_call(&client.announcer, "Zones/DeleteZone", &request).await;
     if !yes && question::is_interactive() {
         let v1::Zone { name, record_sets, .. } = get(client, zone).await?.into_inner();
         if !display::prompt_yes_no(&format!("{name} has {record_sets} record sets. Delete it?"))? {
             return Err(Misuse(format!("{name} was not deleted; answer y, or pass --yes")).into());
         }
     }
-    let request = v1::DeleteZoneRequest { name: absolute(zone), expected_version: if_version, force };
     let response = client.zones().delete_zone(client.request(request)).await;
     response.with_context(|| format!("zone {zone} was not deleted"))?;
     Ok(report(&format!("deleted {}", absolute(zone)))?)

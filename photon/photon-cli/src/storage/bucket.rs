@@ -136,8 +136,11 @@ pub(super) async fn run(
         BucketCommand::Rollback(args) => rollback::run(args, client, output).await,
         BucketCommand::Delete { bucket, recursive, bypass_locks, yes } => {
             let contents = if recursive { " with all objects in it and their versions" } else { "" };
-            let announcer = Announcer::new(&crate::context::load(context)?);
-            question::announce_deletion(&announcer, "bucket", &bucket).await;
+            // Otherwise only an empty bucket is deleted, from which no site serves anything.
+            if recursive {
+                let announcer = Announcer::new(&crate::context::load(context)?);
+                question::announce_bucket_deletion(&announcer, &bucket).await;
+            }
             confirm(&format!("This deletes bucket {bucket}{contents}."), yes, NonInteractive::Done)?;
             let error_context = format!("bucket {bucket} was not deleted");
             let delete_bucket = async |s3: &S3| delete(s3, &bucket, recursive, bypass_locks).await;

@@ -10,7 +10,7 @@ const ASSESSED = new RegExp(
     "Delete(Listener|Member|Port|Rule|FloatingIp|Instance)",
     "(Stop|Restart|Pause|Move|Rebuild)Instance",
     "Create(Policy|Router|FloatingIp)|(Connect|Disconnect)Subnet|DetachInterface|RestoreSnapshot",
-    "CreateZone|CreateProjectZone|ChangeRecordSets",
+    "CreateZone|CreateProjectZone|AssignZone|DeleteZone|ChangeRecordSets",
   ].join("|")})$`,
 );
 
@@ -64,7 +64,7 @@ export async function withConsent(project, call, act) {
   }
 }
 
-/** @type {(kind: "bucket" | "zone", name: string) => Promise<void>} */
+/** @type {(kind: "bucket", name: string) => Promise<void>} */
 export function confirmDeletion(kind, name) {
   const project = currentProject();
   return inTurn(() => ask(project, { deletions: [[kind, name]] }));

@@ -3,8 +3,7 @@
 import { base64, dns } from "../lib/api.js";
 import { photon } from "../lib/command.js";
 import { count, words } from "../lib/format.js";
-import { confirmDeletion } from "../lib/interruptions.js";
-import { currentProject, spansProjects, state } from "../lib/state.js";
+import { spansProjects, state } from "../lib/state.js";
 import { deletion } from "../ui/dialog.js";
 import { NAME } from "../ui/fields.js";
 import { live } from "../ui/live.js";
@@ -104,11 +103,7 @@ const deleteZone = ({ name, project_name }) =>
   deletion(
     project_name && !state.owner ? `${name} in project ${project_name}` : name,
     photon("dns zone delete", [name], { project: project_name }),
-    async () => {
-      const project = currentProject();
-      await confirmDeletion("zone", name);
-      return dns.call("Zones/DeleteZone", { name }, { project });
-    },
+    () => dns.call("Zones/DeleteZone", { name }),
     { text: "All its records are deleted. This cannot be undone.", next: "dns" },
   );
 

@@ -61,8 +61,10 @@ const deleteBucket = ({ name }) => ({
   command: (input) => photon("storage bucket delete", [name], input),
   async run({ recursive }, task) {
     const bucket = new Bucket(name);
-    await confirmDeletion("bucket", name);
-    if (recursive) await bucket.deleteAll("", true, task);
+    if (recursive) {
+      await confirmDeletion("bucket", name);
+      await bucket.deleteAll("", true, task);
+    }
     await bucket.request("DELETE");
   },
 });

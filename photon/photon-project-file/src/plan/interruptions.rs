@@ -15,30 +15,39 @@ use crate::{
 /// Each pool's members that get requests: the names of instances, and of other members.
 type Members = BTreeMap<String, BTreeSet<String>>;
 
-impl Step<'_> {
-    /// Combines the services' answers with the plan's own. Only the plan can follow a pool through a rollout,
-    /// because no service knows the members that its earlier steps bring.
-    pub(crate) fn merge_interruptions(&self, mut found: Vec<Interruption>) -> Vec<Interruption> {
-        let id = &self.resource.id;
+impl Plan<'_> {
+    /// Combines the services' answers about a step with the plan's own. Only the plan can follow a pool through a
+    /// rollout, because no service knows the members that its earlier steps bring.
+    pub(crate) fn merge_interruptions(
+        &self,
+        step: &Step<'_>,
+        mut found: Vec<Interruption>,
+    ) -> Vec<Interruption> {
+        let id = &step.resource.id;
         let is_balancer = |found: &Interruption| ["site", "listener"].contains(&found.kind.as_str());
         if ["app", "instance", "member"].contains(&id.kind) {
-            found.retain(|found| !is_balancer(found) || !self.interrupts.is_empty());
+            found.retain(|found| !is_balancer(found) || !step.interrupts.is_empty());
             if !found.iter().any(is_balancer) {
                 let site =
                     |name| Interruption::new("site", name, format!("has no member while {id} changes"));
-                found.extend(self.interrupts.iter().map(site));
+                found.extend(step.interrupts.iter().map(site));
             }
         }
-        let restarts = self.action == Action::Update && self.disrupts() && self.change("off").is_none();
+        // Stopping a load balancer that goes for good is the plan's purpose.
+        let is_pruned = |name: &str| self.prunes(&Id::new("load-balancer", name));
+        let closes_port = id.kind == "listener" && step.action == Action::Delete;
+        if closes_port && found.is_empty() && !is_pruned(&self.balancer_of(id)) {
+            found.push(Interruption::new("listener", &id.name, "stops listening"));
+        }
+        found.retain(|found| found.kind != "site" || !is_pruned(&found.name));
+        let restarts = step.action == Action::Update && step.disrupts() && step.change("off").is_none();
         if restarts && found.iter().all(|found| found.kind != "instance") {
-            let reason = if self.has_effect(Effect::Restart) { "restarts" } else { "changes its interfaces" };
+            let reason = if step.has_effect(Effect::Restart) { "restarts" } else { "changes its interfaces" };
             found.push(Interruption::new("instance", &id.name, reason));
         }
         found
     }
-}
 
-impl Plan<'_> {
     pub(super) fn mark_interruptions(&mut self) {
         let mut members = self.current_members();
         let mut closed = BTreeSet::new();
