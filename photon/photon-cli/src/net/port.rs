@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use photon_runtime::operator::NonInteractive;
 use prismnet_proto::v1::{
     AllowedAddress, AllowedAddresses, Binding, CreatePortRequest, DeletePortRequest, FixedIpSpec,
-    FixedIpSpecs, ListPortsRequest, Port, PortSpec, UpdatePortRequest,
+    FixedIpSpecs, GetPortRequest, ListPortsRequest, Port, PortSpec, UpdatePortRequest,
 };
 
 use self::row::PortRow;
@@ -19,6 +19,9 @@ use super::{
     network, parse, show,
 };
 use crate::{outcome::report, question::confirm};
+
+/// The `device_owner` of the ports that PlasmaVMC creates.
+const INSTANCE_OWNER: &str = "compute:plasmavmc";
 
 /// Subcommands for ports.
 #[derive(Debug, Subcommand)]
@@ -170,7 +173,9 @@ pub(super) async fn run(command: PortCommand, session: &Session) -> Result<()> {
             let project = session.project();
             let expected_version = write_options.if_version;
             let request = DeletePortRequest { project, port: port.clone(), expected_version, force };
-            session.announce("Ports/DeletePort", &request).await;
+            if force || !is_of_instance(&port, session).await {
+                session.announce("Ports/DeletePort", &request).await;
+            }
             confirm(&format!("This deletes port {port}."), yes, NonInteractive::Done)?;
             let response = session.client.ports().delete_port(session.request(request)).await;
             let response = check_response(response, || format!("port {port} was not deleted"))?;
@@ -178,6 +183,13 @@ pub(super) async fn run(command: PortCommand, session: &Session) -> Result<()> {
             Ok(report(&format!("deleted {port}"))?)
         }
     }
+}
+
+/// PrismNET refuses to delete such a port, except in a dry run, where the caller stands in for PlasmaVMC.
+async fn is_of_instance(port: &str, session: &Session) -> bool {
+    let request = GetPortRequest { project: session.project(), port: port.to_owned() };
+    let response = session.client.ports().get_port(session.request(request)).await;
+    response.is_ok_and(|port| port.get_ref().device_owner == INSTANCE_OWNER)
 }
 
 /// Creates a port, and attaches it in the same request if `binding` is set.

@@ -140,7 +140,8 @@ impl Comparison<'_> {
         let mut reasons = Vec::new();
         for fixed in &port.addresses {
             let gateway = |view: &TenantView| view.desired.subnets.get(&fixed.subnet)?.gateway;
-            let lost = gateway(self.before).filter(|old| gateway(self.after) != Some(*old));
+            // The data path answers for any address, so a guest can use its old gateway until it learns a new one.
+            let lost = gateway(self.before).filter(|_| gateway(self.after).is_none());
             reasons.extend(lost.map(|gateway| format!("loses its gateway {gateway}")));
         }
         for (prefix, hop) in old.routes.iter().filter(|(prefix, _)| has_family(prefix.addr())) {
@@ -156,12 +157,18 @@ impl Comparison<'_> {
                 (_, None) if is_default => reasons.push("loses its route to the outside".to_owned()),
                 // The default route has the same fate, and says more.
                 (Hop::Outside { .. }, _) | (_, Some(_)) => {}
-                (Hop::Network(vni), None)
-                    if self.before.network(*vni).is_some_and(|(id, _)| id == port.network) => {}
+                (Hop::Network(vni), None) if !self.has_peers_in(*vni, port) => {}
                 (_, None) => reasons.push(format!("loses its route to {prefix}")),
             }
         }
         reasons
+    }
+
+    /// Whether a network is another than the port's own, and has something to talk to.
+    fn has_peers_in(&self, vni: Vni, port: &PortRecord) -> bool {
+        let Some((id, _)) = self.before.network(vni) else { return true };
+        let mut ports = self.before.desired.ports.get(&id).into_iter().flat_map(|ports| ports.values());
+        id != port.network && ports.any(|peer| is_up(self.before, peer))
     }
 
     fn lost_forwards(&self, id: Uuid, old: &PortRecord, new: &PortRecord) -> Vec<String> {
