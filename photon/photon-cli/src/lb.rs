@@ -233,7 +233,10 @@ pub(crate) async fn run(lb: Lb, context: Option<&str>, output: Output, timeout_s
         Command::Acme(command) => acme_ca::run(command, &session).await,
         Command::Member(command) => member::run(command, &session).await,
         Command::Certificate(command) => certificate::run(command, &session).await,
-        Command::AddressPool(command) => address_pool::run(command, &session).await,
+        Command::AddressPool(command) => {
+            Box::pin(address_pool::ensure_no_floating_ip(&command, context)).await?;
+            address_pool::run(command, &session).await
+        }
         Command::PublicAddress(command) => public_address::run(command, &session).await,
         Command::Node(command) => node::run(command, &session).await,
     }

@@ -85,6 +85,17 @@ fn pool_from_request(request: &CreateAddressPoolRequest, stamp: Stamp) -> Result
     Ok(AddressPool { interface, announcement, stamp, ..AddressPool::new(first, last) })
 }
 
+/// A new pool may take over an address that a node has besides its main one, such as a manual virtual IP.
+fn ensure_no_main_address(pool: &AddressPool, nodes: &NodeRecords) -> Result<(), InvalidField> {
+    for (name, node) in nodes {
+        if let Some(address) = node.public_address.filter(|address| pool.contains(*address)) {
+            let accepted = format!("a range without {address}, which is the address of node {name}");
+            return Err(InvalidField::new("last_address", pool.last, accepted));
+        }
+    }
+    Ok(())
+}
+
 /// With the live `nodes`, which only operators may see, the result has the pool's problems.
 pub(super) fn pool_to_proto(
     name: String,
@@ -150,6 +161,7 @@ impl AddressPools for Api {
         let mut pool = pool_from_request(&request, stamp).map_err(EditError::from)?;
         self.validate_nodes(&request.machines).await?;
         let nodes = self.nodes.living().await.map_err(EditError::from)?;
+        ensure_no_main_address(&pool, &nodes).map_err(EditError::from)?;
         set_nodes(&mut pool, &request.machines, self.can_follow_joins().await, &nodes);
         if pool.announcement == Announcement::Arp && pool.interface.is_empty() {
             self.editor.release_gate.require("an address pool without an interface name").await?;

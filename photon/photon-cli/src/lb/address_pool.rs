@@ -1,21 +1,31 @@
 //! `photon lb address-pool`: pools of virtual IPs, each held by one node at a time (ARP) or by all nodes
 //! (BGP).
 
-use anyhow::{Result, ensure};
+use std::net::IpAddr;
+
+use anyhow::{Result, bail, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use fiberlb_proto::v1::{
     AddressAnnouncement, AddressMove, AddressPool, ChangeAddressPoolRequest, CreateAddressPoolRequest,
     DeleteAddressPoolRequest, ListAddressPoolsRequest, UpdateAddressPoolRequest,
 };
 use photon_runtime::output::{Row, remark};
+use prismnet_proto::v1::{FloatingIp, ListFloatingIpsRequest};
 use serde::Serialize;
 
 use super::{Session, change::Wait, check_response};
 use crate::{
+    connect::PrismNet,
     convention::json,
+    failure::Misuse,
     outcome::report,
-    service::addresses::{Range, range},
+    service::{
+        addresses::{Range, range},
+        collect_pages,
+    },
 };
+
+const FLOATING_IPS_TIMEOUT_S: u64 = 2;
 
 /// Subcommands for address pools.
 #[derive(Debug, Subcommand)]
@@ -152,6 +162,28 @@ impl Row for AddressPoolRow {
 }
 
 /// Runs a `photon lb address-pool` subcommand.
+/// Refuses a range from which a load balancer could take a floating IP. FiberLB does not know those, and the
+/// command goes on if PrismNET does not answer.
+pub(super) async fn ensure_no_floating_ip(command: &AddressPoolCommand, context: Option<&str>) -> Result<()> {
+    let (AddressPoolCommand::Create(Create { range: Range(first, last), .. })
+    | AddressPoolCommand::Update(Update { range: Some(Range(first, last)), .. })) = command
+    else {
+        return Ok(());
+    };
+    let Ok(net) = PrismNet::connect(context, FLOATING_IPS_TIMEOUT_S) else { return Ok(()) };
+    let floating_ips = collect_pages(async |page_token| {
+        let request = net.request(ListFloatingIpsRequest { page_token, ..ListFloatingIpsRequest::default() });
+        let page = net.floating_ips().list_floating_ips(request).await?.into_inner();
+        Ok((page.floating_ips, page.next_page_token))
+    });
+    for FloatingIp { address, .. } in floating_ips.await.unwrap_or_default() {
+        if address.parse().is_ok_and(|address: IpAddr| (*first..=*last).contains(&address)) {
+            bail!(Misuse(format!("--range contains the floating IP {address}; choose a range without it")));
+        }
+    }
+    Ok(())
+}
+
 pub(super) async fn run(command: AddressPoolCommand, session: &Session) -> Result<()> {
     let mut pools = session.client.address_pools();
     match command {
