@@ -302,6 +302,10 @@ impl Tls {
             previous.trust_store == trust_store
                 && previous.source.tls.authentication == record.tls.authentication
         });
+        // No open connection has a certificate to verify, and none needs one.
+        let stays_anonymous = previous.filter(|previous| {
+            !previous.requests_client_certificate() && record.tls.authentication != Authentication::Mandatory
+        });
         let ticketer = same_audience
             .and_then(|same_audience| Some(Arc::clone(&same_audience.config.as_ref()?.ticketer)));
         let ticketer = ticketer.or_else(|| {
@@ -314,7 +318,9 @@ impl Tls {
         Arc::new(Self {
             config,
             problem,
-            audience: same_audience.map_or_else(Uuid::now_v7, |same_audience| same_audience.audience),
+            audience: same_audience
+                .or(stays_anonymous)
+                .map_or_else(Uuid::now_v7, |previous| previous.audience),
             hsts: record.tls.hsts.map(hsts_header).unwrap_or_default(),
             default,
             by_host,

@@ -19,7 +19,10 @@ use crate::{
     certificates::CertificateInfo,
     desired_state::DesiredState,
     host_names::covers,
-    metadata::records::{BalancerRecord, ListenerProtocol, ListenerRecord, MemberRecord, PoolRecord},
+    metadata::{
+        records::{BalancerRecord, ListenerProtocol, ListenerRecord, MemberRecord, PoolRecord},
+        tls::Authentication,
+    },
     status::NodeRecords,
 };
 
@@ -216,7 +219,10 @@ impl<'a> Comparison<'a> {
             let files: Vec<_> = files.map(|record| (record.chain.clone(), record.crl.clone())).collect();
             Some((tls.authentication, files))
         };
-        settings(self.before, old) != settings(self.after, new)
+        let (old, new) = (settings(self.before, old), settings(self.after, new));
+        let stays_anonymous = matches!(old, Some((Authentication::None, _)))
+            && matches!(new, Some((Authentication::None | Authentication::Optional, _)));
+        old != new && !stays_anonymous
     }
 
     fn uncovered_names(&self, old: Served<'_>, new: Served<'_>) -> Vec<String> {
