@@ -24,6 +24,7 @@ use uuid::Uuid;
 use self::{certificates::ExpiryMetric, loss::Predictor, references::ReferenceCache, site::Site};
 pub(crate) use self::{
     interruptions::{Comparison, dependencies},
+    outages::unproven_nodes,
     references::find_broken_references,
 };
 use crate::{api::Api, editor::EditError, plan::Plan, status::NodeRecords, traffic::NodeTraffic};

@@ -1,7 +1,8 @@
 //! Decides what a load balancer's managed DNS names resolve to. Pure.
 //!
 //! A name has only addresses at which all the load balancer's ports are served. While there is none, it keeps
-//! those that it had.
+//! those that it had. It gains the address of a node that joins or returns only once that node reaches the members,
+//! and leaves out cordoned nodes while another remains.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -12,6 +13,7 @@ use photon_addresses::dns::ResourceNames;
 use uuid::Uuid;
 
 use crate::{
+    assessment::unproven_nodes,
     metadata::{
         addresses::AddressPools,
         records::{BalancerRecord, NodeRecord},
@@ -101,11 +103,23 @@ pub(crate) fn serving(
         if nodes.values().all(|node| node.public_address.is_none()) {
             return BTreeSet::from_iter(servers.next().map(|_| Ipv4Addr::LOCALHOST.into()));
         }
-        return servers.filter_map(|node| node.public_address).collect();
+        let cordoned = &plan.source.address_pools.cordoned;
+        let staying = nodes.iter().filter(|(name, node)| !cordoned.contains(*name) && serves(node));
+        let addresses: BTreeSet<_> = staying.filter_map(|(_, node)| node.public_address).collect();
+        if addresses.is_empty() {
+            return servers.filter_map(|node| node.public_address).collect();
+        }
+        return addresses;
     };
     let is_floating = plan.addresses.contains_key(&address);
     let is_served = servers.any(|node| !is_floating || node.addresses.contains(&address));
     BTreeSet::from_iter(is_served.then_some(address))
+}
+
+/// Whether some name stands for the nodes' own addresses.
+pub(crate) fn has_names_of_nodes(plan: &Plan) -> bool {
+    let mut named = plan.index.with(Property::HasDnsNames).filter_map(|id| plan.source.balancers.get(&id));
+    named.any(|record| record.client_address().is_none())
 }
 
 /// The addresses of a load balancer that is served nowhere, and whose names have had none.
@@ -128,6 +142,15 @@ pub(crate) fn all_names(
     for id in plan.index.with(Property::HasDnsNames) {
         let Some(record) = state.balancers.get(&id) else { continue };
         let mut addresses = serving(plan, id, record, nodes);
+        if let Some(known) = previous.get(&id)
+            && record.client_address().is_none()
+            && !addresses.is_subset(known)
+            && !addresses.is_disjoint(known)
+        {
+            let unproven = unproven_nodes(plan, id, nodes);
+            let is_unproven = |address| unproven.iter().any(|node| node.public_address == Some(address));
+            addresses.retain(|address| known.contains(address) || !is_unproven(*address));
+        }
         if addresses.is_empty() {
             let can_change = record.address.is_none() || !record.previous_addresses.is_empty();
             addresses =
@@ -146,7 +169,11 @@ mod tests {
     use metadata_store::Version;
 
     use super::*;
-    use crate::{desired_state::DesiredState, metadata::records::StatusMessage, plan::examples};
+    use crate::{
+        desired_state::{DesiredPool, DesiredState},
+        metadata::records::StatusMessage,
+        plan::examples,
+    };
 
     const BALANCER: Uuid = Uuid::from_u128(1);
     const LISTENER: Uuid = Uuid::from_u128(2);
@@ -180,6 +207,43 @@ mod tests {
         for (failing, expected) in [(&[][..], &[1, 2][..]), (&[2], &[1]), (&[1, 2], &[1]), (&[1], &[2])] {
             addresses = all_names(&plan, &nodes(failing), addresses).1;
             assert_eq!(addresses[&BALANCER], expected.iter().copied().map(address).collect(), "{failing:?}");
+        }
+    }
+
+    #[test]
+    fn name_leaves_out_a_cordoned_node_while_another_serves() {
+        let mut state = DesiredState::default();
+        let record = BalancerRecord { dns_name: "shop.example.".to_owned(), ..examples::balancer() };
+        state.balancers.insert(BALANCER, record);
+        state.listeners.insert(LISTENER, examples::listener(BALANCER, 80, None));
+        state.address_pools.cordoned.insert("2".to_owned());
+        let plan = Plan::default().next(&state);
+        for (failing, expected) in [(&[][..], 1), (&[1], 2)] {
+            let (_, addresses) = all_names(&plan, &nodes(failing), Addresses::new());
+            assert_eq!(addresses[&BALANCER], [address(expected)].into(), "{failing:?}");
+        }
+    }
+
+    #[test]
+    fn name_gains_a_node_once_it_reaches_a_member() {
+        let pool = Uuid::from_u128(3);
+        let member = examples::member();
+        let unchecked =
+            StatusMessage { gets_traffic: true, ids: [member.id].into(), ..StatusMessage::default() };
+        let mut members = DesiredPool { record: Some(examples::pool(BALANCER)), ..DesiredPool::default() };
+        members.members.insert((address(9), 80).into(), member);
+        let mut state = DesiredState::default();
+        let record = BalancerRecord { dns_name: "shop.example.".to_owned(), ..examples::balancer() };
+        state.balancers.insert(BALANCER, record);
+        state.listeners.insert(LISTENER, examples::listener(BALANCER, 80, Some(pool)));
+        state.pools.insert(pool, members.into());
+        let plan = Plan::default().next(&state);
+        let mut addresses = Addresses::from([(BALANCER, [address(1)].into())]);
+        for (waiting, expected) in [("2", &[1][..]), ("", &[1, 2]), ("2", &[1, 2])] {
+            let mut nodes = nodes(&[]);
+            nodes.entry(waiting.to_owned()).and_modify(|node| node.members.push(unchecked.clone()));
+            addresses = all_names(&plan, &nodes, addresses).1;
+            assert_eq!(addresses[&BALANCER], expected.iter().copied().map(address).collect(), "{waiting}");
         }
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fiberlb_proto::v1::{HostNames, LoadBalancerSpec, SiteDefinition};
+use metadata_store::Version;
 use photon_addresses::dns::ResourceNames;
 use photon_records::declarations::dry_run;
 
@@ -10,11 +11,12 @@ use super::{Api, Caller};
 use crate::{
     host_names::covers,
     metadata::{addresses::AddressPools, records::BalancerRecord},
-    published::{self, Targets},
+    published::{self, Addresses, Targets},
 };
 
 /// After this the call returns anyway, and the load balancer's status names what is missing.
 const SERVE_TIMEOUT: Duration = Duration::from_secs(5);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const STATUS_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The DNS names that a request sets.
@@ -60,6 +62,21 @@ impl Api {
             .dns
             .wait_until_served(&published::names_of(record, &targets), false, SERVE_TIMEOUT)
             .await;
+    }
+
+    /// Waits until FlashDNS has followed the cordon of a node at `version`. Returns false if no name changes.
+    pub(super) async fn wait_for_names_without(&self, node: &str, version: Version) -> bool {
+        let nodes = self.nodes.living().await.unwrap_or_default();
+        let has_names = self.editor.local_plan().is_some_and(|plan| published::has_names_of_nodes(&plan));
+        if !has_names || nodes.len() < 2 || !nodes.contains_key(node) {
+            return false;
+        }
+        drop(self.nodes.wait_for(version, APPLY_TIMEOUT).await);
+        if let Some(plan) = self.editor.local_plan() {
+            let (names, _) = published::all_names(&plan, &nodes, Addresses::new());
+            self.editor.cloud.dns.wait_until_served(&names, false, SERVE_TIMEOUT).await;
+        }
+        true
     }
 
     /// Describes the DNS names that FlashDNS does not serve.

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use fiberlb_proto::v1::{
-    AwaitVersionRequest, AwaitVersionResponse, ListMachinesRequest, ListMachinesResponse, Machine,
-    RemoveMachineRequest, RemoveMachineResponse, Router, machines_server::Machines,
+    AwaitVersionRequest, AwaitVersionResponse, CordonMachineRequest, CordonMachineResponse,
+    ListMachinesRequest, ListMachinesResponse, Machine, RemoveMachineRequest, RemoveMachineResponse, Router,
+    machines_server::Machines,
 };
 use metadata_store::{MetadataStore as _, StoreError, Version};
 use photon_records::Progress;
@@ -23,6 +24,12 @@ use crate::{
 };
 
 const WAIT_MS_MAX: u32 = 5_000;
+/// The TTL that FlashDNS gives managed names.
+const NAME_TTL_S: u32 = 10;
+
+fn missing_node(name: &str) -> Status {
+    not_found("node", format!("there is no node {}", quoted(name)))
+}
 
 fn node_to_proto((name, record): (String, NodeRecord)) -> Machine {
     let count = |failures: &[StatusMessage]| {
@@ -71,17 +78,31 @@ impl Machines for Api {
         Ok(Response::new(AwaitVersionResponse { waiting_for, machines: nodes }))
     }
 
+    async fn cordon_machine(
+        &self,
+        request: Request<CordonMachineRequest>,
+    ) -> Result<Response<CordonMachineResponse>, Status> {
+        Caller::admit_operator(&request, Action::Admin)?;
+        let CordonMachineRequest { name, is_cancelled } = request.into_inner();
+        if !is_cancelled && !self.nodes.all().await.map_err(EditError::from)?.contains_key(&name) {
+            return Err(missing_node(&name));
+        }
+        let version = self.editor.cordon_node(&name, !is_cancelled).await?;
+        let had_names = !is_cancelled && self.wait_for_names_without(&name, version).await;
+        Ok(Response::new(CordonMachineResponse { cached_s: if had_names { NAME_TTL_S } else { 0 } }))
+    }
+
     async fn remove_machine(
         &self,
         request: Request<RemoveMachineRequest>,
     ) -> Result<Response<RemoveMachineResponse>, Status> {
         Caller::admit_operator(&request, Action::Admin)?;
         let name = request.into_inner().name;
+        self.editor.cordon_node(&name, false).await?;
         let key = keys::node(&name);
         let store = self.editor.store();
         let record = store.get(&key, Version::ABSENT).await.map_err(EditError::from)?;
-        let missing = || not_found("node", format!("there is no node {}", quoted(&name)));
-        let version = record.ok_or_else(missing)?.version;
+        let version = record.ok_or_else(|| missing_node(&name))?.version;
         match store.compare_and_delete(&key, version).await {
             Err(StoreError::Conflict(_)) => Err(Status::failed_precondition(format!(
                 "node {name} is still up: it has just reported its status"

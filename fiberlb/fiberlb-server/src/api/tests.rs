@@ -118,7 +118,7 @@ async fn rpcs_reject_unknown_tokens_and_writes_by_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 65, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 66, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         node.assert_requires_token(&path).await;
@@ -166,11 +166,10 @@ async fn resources_of_other_projects_are_hidden() {
     for rpc in rpc_paths(FILE_DESCRIPTOR_SET).unwrap() {
         let path = rpc.path();
         let expected = match rpc.method.as_str() {
-            "ListMachines" | "RemoveMachine" | "LimitProject" | "CloseProject" | "CreateAddressPool"
-            | "UpdateAddressPool" | "ChangeAddressPool" | "DeleteAddressPool" | "GetNodeTraffic"
-            | "ReadHistory" | "SetBudgets" | "EnableAcme" | "DisableAcme" | "SetPublicAddress" => {
-                Code::PermissionDenied
-            }
+            "ListMachines" | "CordonMachine" | "RemoveMachine" | "LimitProject" | "CloseProject"
+            | "CreateAddressPool" | "UpdateAddressPool" | "ChangeAddressPool" | "DeleteAddressPool"
+            | "GetNodeTraffic" | "ReadHistory" | "SetBudgets" | "EnableAcme" | "DisableAcme"
+            | "SetPublicAddress" => Code::PermissionDenied,
             // These are not scoped to a project.
             "AwaitVersion" | "ListAddressPools" | "GetAcmeCa" | "ListPublicAddresses" => continue,
             _ => Code::NotFound,

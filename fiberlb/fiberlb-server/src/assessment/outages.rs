@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use photon_checks::ResourceProblem;
 use photon_projects::DEFAULT_PROJECT;
+use uuid::Uuid;
 
 use super::site::{ServedPool, Site, member_reference};
 use crate::{
@@ -82,6 +83,24 @@ pub(super) fn node_problem(site: &Site<'_>, nodes: &NodeRecords) -> Option<Resou
     let is_affected = !messages.is_empty() && (site.record.address.is_none() || site.address().is_some());
     let advice = "let that node reach the members, or give them addresses that all nodes reach";
     is_affected.then(|| site.problem("site-node", Vec::from_iter(messages).join("; "), advice))
+}
+
+/// Returns the nodes that have no healthy member in some pool of a load balancer, while other nodes have one.
+/// Unlike in [`node_problem`], a member that awaits its first check is not healthy.
+pub(crate) fn unproven_nodes<'a>(plan: &Plan, id: Uuid, nodes: &'a NodeRecords) -> Vec<&'a NodeRecord> {
+    let mut unproven = Vec::new();
+    let pools = Site::new(plan, id).map(|site| site.pools()).unwrap_or_default();
+    for pool in pools.iter().filter(|pool| pool.record.bucket.is_none()) {
+        let has_healthy_member = |node: &&NodeRecord| {
+            pool.members()
+                .any(|(_, member)| node.members.iter().all(|remark| !remark.ids.contains(&member.id)))
+        };
+        let (healthy, others): (Vec<_>, Vec<_>) = nodes.values().partition(has_healthy_member);
+        if !healthy.is_empty() {
+            unproven.extend(others);
+        }
+    }
+    unproven
 }
 
 /// Lists the address pools in use that at most one node can hold. Only an operator can fix them.

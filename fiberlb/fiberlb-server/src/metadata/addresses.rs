@@ -1,7 +1,11 @@
 //! Records of address pools, whose addresses are held by one node at a time (ARP) or by all nodes (BGP). Does
 //! no I/O.
 
-use std::{collections::BTreeMap, net::IpAddr, ops::RangeInclusive};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    ops::RangeInclusive,
+};
 
 use metadata_store::Entity;
 use ring::digest::{SHA256, digest};
@@ -53,6 +57,9 @@ pub(crate) struct AddressPools {
     /// for the addresses of all nodes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) public: BTreeMap<String, String>,
+    /// The nodes that are about to go, and that DNS names therefore leave out.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) cordoned: BTreeSet<String>,
 }
 
 impl Entity for AddressPools {

@@ -87,7 +87,7 @@ pub(crate) async fn announce_shutdown(context: Context, key: &str) -> Result<()>
     let Some(node) = node.filter(|_| nodes.len() > 1) else { return Ok(()) };
     let request = CheckNodesRequest { nodes: vec![node.name.clone()], is_removal: false };
     let found = match timeout(SHUTDOWN_CHECK_TIMEOUT, fetch(context, request, 0)).await {
-        Ok(Ok(check)) => check.impacts.iter().filter_map(interruption).collect(),
+        Ok(Ok(check)) => check.impacts.iter().filter_map(|impact| interruption(impact, &check)).collect(),
         _ => vec![Interruption::new(UNKNOWN, "", "the control plane does not answer")],
     };
     interruptions::report(&found, "", &Reporter::Terminal);
@@ -95,8 +95,14 @@ pub(crate) async fn announce_shutdown(context: Context, key: &str) -> Result<()>
 }
 
 /// Leaves out a node's own instances with their volumes and addresses, whose stop is the command's purpose.
-fn interruption(impact: &Impact) -> Option<Interruption> {
+fn interruption(impact: &Impact, check: &NodeCheck) -> Option<Interruption> {
+    let is_its_address = |other: &Impact| other.kind == "addresses" && other.reason == impact.reason;
+    let mut reason = impact.reason.clone();
     let kind = match impact.kind.as_str() {
+        "sites" if works(impact) && check.impacts.iter().any(is_its_address) => {
+            reason.push_str(", which ends its open connections at this node");
+            "site"
+        }
         _ if works(impact) => return None,
         _ if is_unknown(impact) => UNKNOWN,
         "sites" => "site",
@@ -105,7 +111,7 @@ fn interruption(impact: &Impact) -> Option<Interruption> {
         "objects" => "objects",
         _ => return None,
     };
-    Some(Interruption::new(kind, &impact.name, &impact.reason).in_project("", impact.project.clone()))
+    Some(Interruption::new(kind, &impact.name, reason).in_project("", impact.project.clone()))
 }
 
 pub(super) async fn fetch(context: Context, request: CheckNodesRequest, timeout_s: u64) -> Result<NodeCheck> {

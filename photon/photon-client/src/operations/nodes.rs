@@ -4,6 +4,7 @@ mod absences;
 mod drain;
 mod impacts;
 mod maintenance;
+mod names;
 mod remove;
 mod storage;
 mod voters;

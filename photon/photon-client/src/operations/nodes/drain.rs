@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result};
 use photon_cluster::node_loss::{Departure, is_lost};
 
-use super::{TargetNode, impacts, maintenance};
+use super::{TargetNode, impacts, maintenance, names};
 
 /// Drains a node, or cancels the drain. Disks are marked first, so that nothing changes if their data fits
 /// nowhere else.
@@ -19,10 +19,12 @@ pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
     storage.begin_drain().await.with_context(|| {
         format!("{name} is not drained; to switch it off for a while: photon node maintenance {name}")
     })?;
+    let cached_until = names::withdraw(target).await;
     maintenance::move_instances(target, Some(Departure::Removal)).await?;
     let not_empty =
         || format!("{name} is not empty; to return it to service: photon node drain {name} --cancel");
     storage.finish_drain().await.with_context(not_empty)?;
     impacts::verify(target, Departure::Removal, is_lost).await.with_context(not_empty)?;
+    names::wait_for_caches(target, cached_until).await;
     Ok(reporter.result(&format!("{name} is empty; to remove it: photon node remove {name}"))?)
 }

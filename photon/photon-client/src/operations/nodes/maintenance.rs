@@ -12,7 +12,7 @@ use photon_cluster::{
 use photon_projects::DEFAULT_PROJECT;
 
 use super::{
-    TargetNode, absences, impacts,
+    TargetNode, absences, impacts, names,
     storage::{NodeStorage, is_refusal},
 };
 use crate::{connect::PlasmaVmc, vm::Compute};
@@ -24,11 +24,13 @@ pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
         format!("{name} is back in service")
     } else {
         begin(target).await?;
+        let cached_until = names::withdraw(target).await;
         move_instances(target, Some(Departure::PowerLoss))
             .await
             .with_context(|| stays_in_maintenance(name))?;
         let verified = impacts::verify(target, Departure::PowerLoss, prevents_shutdown).await;
         verified.with_context(|| format!("do not switch {name} off; {}", stays_in_maintenance(name)))?;
+        names::wait_for_caches(target, cached_until).await;
         format!("{name} can be switched off; afterwards: photon node maintenance {name} --cancel")
     };
     Ok(target.access.reporter.result(&message)?)
@@ -77,6 +79,7 @@ pub(super) async fn end(target: &TargetNode<'_>) -> Result<()> {
     if target.has_storage() {
         target.storage().await?.end_maintenance().await?;
     }
+    names::restore(target).await?;
     absences::end(target).await
 }
 
