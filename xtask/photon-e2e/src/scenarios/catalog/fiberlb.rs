@@ -50,6 +50,6 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Embedded   24 balancing::idle_http2_connections_take_24_kib_each "curl",
     Full Embedded    7 balancing::failed_members_are_detected_without_losing_requests "curl" timed exclusive,
     Full Flaredb   106 balancing::ten_thousand_members_are_applied_within_a_second "curl" timed exclusive,
-    Full Flaredb   400 changes_under_load::changes_under_load_sites "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy pebble" exclusive,
-    Full Flaredb   400 changes_under_load::changes_under_load_fiberlb "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
+    Full Flaredb   353 changes_under_load::changes_under_load_sites "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy pebble" exclusive,
+    Full Flaredb   331 changes_under_load::changes_under_load_fiberlb "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
 };

@@ -23,5 +23,5 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    58 public_dns::delegations_maintain_themselves "root ip jq curl dig nsupdate keymgr unbound",
     Full Flaredb    20 dns_changes::dns_changes_are_served_within_100_ms "dig" timed,
     Full Embedded    6 dns_cli::zone_import_outlasts_cli_timeout "dig",
-    Full Flaredb   400 changes_under_load::changes_under_load_flashdns "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
+    Full Flaredb   218 changes_under_load::changes_under_load_flashdns "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
 };

@@ -55,5 +55,5 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Embedded   61 signatures::hundred_thousand_requests_that_botocore_signs_are_accepted "python3",
     Full Embedded   27 signatures::requests_that_botocore_signs_are_accepted "python3",
     Full Flaredb    31 isolation::fast_clock_expires_no_objects "root ip jq cc python3 curl openssl",
-    Full Flaredb   400 changes_under_load::changes_under_load_lightningstor "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
+    Full Flaredb   156 changes_under_load::changes_under_load_lightningstor "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
 };

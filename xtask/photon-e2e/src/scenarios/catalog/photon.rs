@@ -176,8 +176,8 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb  1408 console::console_forms_have_the_effect_of_their_commands "root ip chromium node npm jq nft iptables openssl ssh qemu-system-x86_64 qemu-img",
     Full Flaredb   307 console::console_is_fast_with_many_instances "root ip chromium node npm nft iptables qemu-system-x86_64 qemu-img" timed exclusive,
     Full Flaredb   295 console::console_works_through_outages_and_on_two_nodes "root ip chromium node npm dig curl jq nft openssl ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
-    Full Flaredb   400 changes_under_load::changes_under_load_nodes "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy mmdebstrap" exclusive debian_13_qemu,
-    Full Flaredb   400 changes_under_load::changes_under_load_cloud "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
-    Full Flaredb   400 changes_under_load::changes_under_load_apply "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
-    Full Chainfire 400 changes_under_load::changes_under_load_migrate "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
+    Full Flaredb   282 changes_under_load::changes_under_load_nodes "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy mmdebstrap" exclusive debian_13_qemu,
+    Full Flaredb   191 changes_under_load::changes_under_load_cloud "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
+    Full Flaredb   228 changes_under_load::changes_under_load_apply "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
+    Full Chainfire  60 changes_under_load::changes_under_load_migrate "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
 };

@@ -47,6 +47,6 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    38 instances::boto3_and_awscli_run_instances "root ip python3 qemu-system-x86_64 busybox qemu-img syslinux mcopy",
     Full Flaredb   250 instances::guests_survive_ten_plasmavmc_kills "root ip qemu-system-x86_64 busybox qemu-img" timed exclusive,
     Full Flaredb   543 instances::guests_survive_fifty_plasmavmc_kills "root ip qemu-system-x86_64 busybox qemu-img" timed exclusive,
-    Full Flaredb   400 changes_under_load::changes_under_load_plasmavmc "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy ssh mmdebstrap" exclusive debian_13_qemu,
-    Full Flaredb   400 changes_under_load::changes_under_load_disks "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
+    Full Flaredb   356 changes_under_load::changes_under_load_plasmavmc "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy ssh mmdebstrap" exclusive debian_13_qemu,
+    Full Flaredb   191 changes_under_load::changes_under_load_disks "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
 };

@@ -44,6 +44,6 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    31 networks::why_matches_packets_for_500_random_pairs "root ip ping",
     Full Flaredb    24 networks::three_data_planes_agree_about_a_thousand_packets "root ip nft",
     Full Embedded  104 networks::takeover_loses_no_packets_without_tcx "root ip qemu-system-x86_64 busybox" exclusive,
-    Full Flaredb   400 changes_under_load::changes_under_load_prismnet "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
-    Full Flaredb   400 changes_under_load::changes_under_load_routing "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy wg wireguard-go" exclusive,
+    Full Flaredb   258 changes_under_load::changes_under_load_prismnet "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
+    Full Flaredb   189 changes_under_load::changes_under_load_routing "root ip curl dig jq nft iptables openssl python3 socat qemu-system-x86_64 busybox qemu-img syslinux mcopy wg wireguard-go" exclusive,
 };

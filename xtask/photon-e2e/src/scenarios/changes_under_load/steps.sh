@@ -45,6 +45,14 @@ node_without() {
     done
 }
 
+# limit_pool_to NODE: returns once the pc sends the traffic for the virtual IP of door to this node.
+limit_pool_to() {
+    photon lb address-pool update office --node "$1" || return
+    eventually prints "$(at "$1" ip -json link show eth0 | jq -r '.[0].address')" at pc ip neigh show 192.168.1.220
+}
+
+forget_neighbours() { at app ip neigh flush dev eth0 && shop vm exec web-1 -- ip neigh flush dev eth0; }
+
 # The port api admits only the address group office, which has the pc.
 admit_office_to_api() {
     shop net address-group create office 192.168.1.20 192.168.1.21 || return
@@ -108,8 +116,11 @@ delete_ada() {
 
 start_migration() {
     "$PHOTON" migrate "$1" "$2" &> "migrate-$2.log" &
+    migrator=$!
     eventually prints moved photon migrate status "$2"
 }
+has_migrator() { photon -o json migrate status "$1" | jq -e '[.] | flatten | .[0].report != null'; }
+interrupt_migration() { kill_and_wait "$migrator" && eventually fails has_migrator "$1"; }
 
 # The clients avoid a node while the file NODE.down exists.
 start_node() {
@@ -119,6 +130,7 @@ start_node() {
 }
 add_node() { join 4 --voter && eventually disks_are_settled 4; }
 remove_node() { photon node drain n4 && photon node remove n4 --yes && end_node n4; }
+is_published() { [[ $(dig +short -p 5300 @192.168.1.10 "$1") == *"$2"* ]]; }
 end_node() {
     end_all "$1" || return
     unset "pids[$1]"
