@@ -219,7 +219,8 @@ impl<'a> Comparison<'a> {
             let files: Vec<_> = files.map(|record| (record.chain.clone(), record.crl.clone())).collect();
             Some((tls.authentication, files))
         };
-        let (old, new) = (settings(self.before, old), settings(self.after, new));
+        let old = settings(self.before, old);
+        let new = settings(self.after, new);
         let stays_anonymous = matches!(old, Some((Authentication::None, _)))
             && matches!(new, Some((Authentication::None | Authentication::Optional, _)));
         old != new && !stays_anonymous

@@ -163,7 +163,7 @@ impl Row for AddressPoolRow {
 
 /// Runs a `photon lb address-pool` subcommand.
 /// Refuses a range from which a load balancer could take a floating IP. FiberLB does not know those, and the
-/// command goes on if PrismNET does not answer.
+/// command continues if PrismNET does not answer.
 pub(super) async fn ensure_no_floating_ip(command: &AddressPoolCommand, context: Option<&str>) -> Result<()> {
     let (AddressPoolCommand::Create(Create { range: Range(first, last), .. })
     | AddressPoolCommand::Update(Update { range: Some(Range(first, last)), .. })) = command
