@@ -17,7 +17,8 @@ photon vm delete web --yes
 
 type_shop_tutorial
 cmp shop.toml "${repository:?}/examples/shop/shop.toml"
-for name in web-1 web-2; do eventually prints "The shop is open</h1> from $name" visit_shop; done
+# Two emulated guests boot at once, and another scenario may take most of the CPU.
+for name in web-1 web-2; do WITHIN=240 eventually prints "The shop is open</h1> from $name" visit_shop; done
 printf 'one teapot' > order
 has "shop/orders/$(visit_shop | tail -1 | cut -d' ' -f1)" order
 
