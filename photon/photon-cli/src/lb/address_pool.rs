@@ -178,7 +178,7 @@ pub(super) async fn ensure_no_floating_ip(command: &AddressPoolCommand, context:
     });
     for FloatingIp { address, .. } in floating_ips.await.unwrap_or_default() {
         if address.parse().is_ok_and(|address: IpAddr| (*first..=*last).contains(&address)) {
-            bail!(Misuse(format!("--range contains the floating IP {address}; choose a range without it")));
+            bail!(Misuse(format!("the range contains the floating IP {address}; choose one without it")));
         }
     }
     Ok(())
