@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 use xtask::{
     needs,
-    runner::{self, Job},
+    runner::{self, Job, Slots},
     selection::{GATE_SEED, Service, TIER_VARIABLE, Tier},
     summary::{self, Outcome, Status},
 };
@@ -58,7 +58,7 @@ pub(crate) struct Options {
     /// Fail if a scenario is skipped.
     #[arg(long)]
     strict: bool,
-    /// Number of concurrent scenarios. Defaults to one per core.
+    /// Number of concurrent scenarios. Defaults to one per core, and up to two while they leave a core idle.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(runner::SLOTS_MAX)))]
     jobs: Option<u16>,
     /// With `--tier soak`, keep starting new rounds for this many minutes.
@@ -134,7 +134,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     loop {
         println!("{} scenarios with seed {seed}", selected.len());
         let jobs = selected.iter().map(|(_, scenario)| job(scenario, options, seed, &root));
-        let slots = options.jobs.unwrap_or_else(runner::default_slots);
+        let slots = options.jobs.map_or_else(|| Slots::at_least(runner::default_slots()), Slots::exactly);
         for outcome in runner::run(jobs.collect::<Result<_>>()?, slots, announce) {
             results.extend(ScenarioResult::new(&outcome, seed, scenario_dir(&root, seed, &outcome.name)));
             outcomes.push(outcome);

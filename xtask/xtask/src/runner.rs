@@ -5,10 +5,12 @@
 //! tests exactly as CI does.
 
 mod child;
+mod idle;
 #[cfg(test)]
 mod tests;
 
 use std::{
+    collections::VecDeque,
     fs::{self, File},
     num::NonZero,
     path::PathBuf,
@@ -52,6 +54,28 @@ pub struct Job {
     pub repeat: String,
 }
 
+/// How many jobs run at the same time.
+#[derive(Clone, Copy, Debug)]
+pub struct Slots {
+    /// These are always in use.
+    fixed: u16,
+    /// These take a job only while a core is idle, which it is when jobs wait for timers.
+    spare: u16,
+}
+
+impl Slots {
+    /// Always this many jobs.
+    pub fn exactly(count: u16) -> Self {
+        Self { fixed: count, spare: 0 }
+    }
+
+    /// This many jobs, and one more for each core while the host is partly idle.
+    pub fn at_least(count: u16) -> Self {
+        let fixed = count.min(SLOTS_MAX);
+        Self { fixed, spare: default_slots().min(SLOTS_MAX - fixed) }
+    }
+}
+
 /// One slot for each core.
 pub fn default_slots() -> u16 {
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
@@ -60,21 +84,39 @@ pub fn default_slots() -> u16 {
 
 /// Runs the jobs in their order, the exclusive ones last. `report` gets each outcome with the job's output,
 /// as soon as it is known.
-pub fn run(jobs: Vec<Job>, slots: u16, report: impl Fn(&Outcome, &str) + Sync) -> Vec<Outcome> {
+pub fn run(jobs: Vec<Job>, slots: Slots, report: impl Fn(&Outcome, &str) + Sync) -> Vec<Outcome> {
+    run_with_probe(jobs, slots, idle::has_idle_core, report)
+}
+
+fn run_with_probe(
+    jobs: Vec<Job>,
+    slots: Slots,
+    has_idle_core: impl Fn() -> bool + Send,
+    report: impl Fn(&Outcome, &str) + Sync,
+) -> Vec<Outcome> {
     let (exclusive, shared): (Vec<_>, Vec<_>) = jobs.into_iter().partition(|job| job.exclusive);
     let outcomes = Mutex::new(Vec::new());
-    for (jobs, slots) in [(shared, slots), (exclusive, 1)] {
-        let queue = Mutex::new(jobs.into_iter());
-        let next = || queue.lock().next();
+    // The spare slots measure in turn, so that one idle core starts only one job.
+    let probe = Mutex::new(has_idle_core);
+    for (jobs, slots) in [(shared, slots), (exclusive, Slots::exactly(1))] {
+        let queue = Mutex::new(VecDeque::from(jobs));
+        let next = |slot| {
+            if slot >= slots.fixed {
+                let has_idle_core = probe.lock();
+                let is_finished = || queue.lock().is_empty();
+                while !is_finished() && !has_idle_core() {}
+            }
+            queue.lock().pop_front()
+        };
         let work = |slot| {
-            while let Some(job) = next() {
+            while let Some(job) = next(slot) {
                 let (outcome, output) = job.run(slot);
                 report(&outcome, &output);
                 outcomes.lock().push(outcome);
             }
         };
         thread::scope(|scope| {
-            for slot in 0..slots {
+            for slot in 0..slots.fixed + slots.spare {
                 scope.spawn(move || work(slot));
             }
         });

@@ -153,7 +153,7 @@ pub(super) fn run(options: &Options) -> Result<Vec<Outcome>> {
     let total = jobs.len();
     let finished = AtomicUsize::new(0);
     // Oversubscribe, because the tests spend a third of their time waiting for disks and timers.
-    let slots = (runner::default_slots() * 3 / 2).min(runner::SLOTS_MAX);
+    let slots = runner::Slots::at_least(runner::default_slots() * 3 / 2);
     let outcomes = runner::run(jobs, slots, |outcome, output| {
         let count = finished.fetch_add(1, Ordering::Relaxed) + 1;
         progress::set_status(format!("{count}/{total} tests"));

@@ -19,7 +19,7 @@ fn job(dir: &TempDir, name: &str, script: &str) -> Job {
 }
 
 fn statuses(jobs: Vec<Job>, slots: u16) -> Vec<Status> {
-    run(jobs, slots, |_, _| ()).into_iter().map(|outcome| outcome.status).collect()
+    run(jobs, Slots::exactly(slots), |_, _| ()).into_iter().map(|outcome| outcome.status).collect()
 }
 
 #[test]
@@ -56,4 +56,21 @@ fn exclusive_job_waits_for_concurrent_jobs() {
     let exclusive = Job { exclusive: true, ..job(&dir, "alone", "ls done0 done1") };
     let jobs = vec![exclusive, job(&dir, "a", rendezvous), job(&dir, "b", rendezvous)];
     assert_eq!(statuses(jobs, 2), vec![Status::Passed; 3]);
+}
+
+#[test]
+fn spare_slot_takes_a_job_only_while_a_core_is_idle() {
+    let dir = TempDir::new().unwrap();
+    let slots = Slots { fixed: 1, spare: 1 };
+    let passes = |script: &str, is_idle: bool| {
+        let jobs = vec![job(&dir, "a", script), job(&dir, "b", script)];
+        let probe = move || {
+            thread::yield_now();
+            is_idle
+        };
+        run_with_probe(jobs, slots, probe, |_, _| ()).iter().all(|outcome| outcome.status == Status::Passed)
+    };
+
+    assert!(passes("[ $TEST_SLOT = 0 ]", false));
+    assert!(passes("touch $TEST_SLOT; until [ -e 0 ] && [ -e 1 ]; do sleep 0.01; done", true));
 }

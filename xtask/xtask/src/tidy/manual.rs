@@ -1,5 +1,5 @@
 //! Rules of the documentation: links resolve, the index lists every page, guides are short, and only the upgrade
-//! page and the changelog describe earlier releases.
+//! pages and the changelog describe earlier releases.
 
 use std::{fs, path::Path};
 
@@ -14,6 +14,7 @@ const GUIDE_WORDS_MAX: usize = 1_800;
 /// A table of reference, at the path that alerts and the console name.
 const PROBLEMS: &str = "docs/operations/problems.md";
 const UPGRADE: &str = "docs/operations/upgrading.md";
+const OLD_RELEASES: &str = "docs/operations/upgrading-old-releases.md";
 const HISTORY_PHRASES: [&str; 12] = [
     "this release",
     "earlier release",
@@ -67,7 +68,7 @@ fn violations(name: &str, text: &str, index: &str) -> Vec<String> {
         problems.push(format!("has {words} words; split a guide that has more than {GUIDE_WORDS_MAX}"));
     }
     let is_for_users = name == "README.md" || page.is_some_and(|page| !page.starts_with("development/"));
-    if is_for_users && name != UPGRADE {
+    if is_for_users && ![UPGRADE, OLD_RELEASES].contains(&name) {
         let prose: Vec<_> = markdown::prose(text).flat_map(str::split_whitespace).collect();
         let prose = prose.join(" ").to_lowercase();
         for phrase in HISTORY_PHRASES.iter().filter(|phrase| prose.contains(*phrase)) {
