@@ -143,6 +143,7 @@ async fn compare(boot_files: BootFiles, selected: Vec<&'static str>, rounds: u32
         }
         let ready = libvirt_samples.iter().map(|[_, ready]| *ready).collect::<Vec<_>>();
         rows.push(Row::from_rounds(CLONE, "libvirt", 1, &clone_samples, &ready));
+        rows = rows.into_iter().map(Row::into_duration).collect();
     }
     if selected.contains(&CLONES) {
         rows.push(clones::compare(&plasmavmc, &mut libvirt, &namespace, rounds).await?);

@@ -38,6 +38,9 @@ pub(crate) struct Measurement {
     /// The lowest and the highest rate, if there were several rounds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rate_range: Option<(f64, f64)>,
+    /// The lowest and the highest CPU time, if there were several rounds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cpu_range: Option<(f64, f64)>,
 }
 
 /// The cumulative resource usage of a product's servers.
@@ -68,6 +71,9 @@ pub(crate) struct Row {
     pub(crate) p99_ratio: f64,
     #[serde(deserialize_with = "number_or_nan")]
     pub(crate) cpu_ratio: f64,
+    /// Whether the manual gives the operation's duration instead of its rate.
+    #[serde(default)]
+    pub(crate) is_duration: bool,
 }
 
 impl Row {
@@ -90,7 +96,13 @@ impl Row {
             cpu_ratio: ours.cpu_us / theirs.cpu_us,
             ours,
             theirs,
+            is_duration: false,
         }
+    }
+
+    /// Marks an operation that is run one at a time, and whose duration is what matters, such as a start.
+    pub(crate) fn into_duration(self) -> Self {
+        Self { is_duration: true, ..self }
     }
 }
 
@@ -106,8 +118,10 @@ fn median(samples: &[Measurement]) -> Measurement {
         figures.sort_by(f64::total_cmp);
         figures.get(figures.len() / 2).copied()
     };
-    let rates = || samples.iter().map(|sample| sample.rate).filter(|rate| rate.is_finite());
-    let rate_range = rates().reduce(f64::min).zip(rates().reduce(f64::max));
+    let range_of = |figure: fn(&Measurement) -> f64| {
+        let figures = || samples.iter().map(figure).filter(|figure| figure.is_finite());
+        figures().reduce(f64::min).zip(figures().reduce(f64::max)).filter(|_| samples.len() > 1)
+    };
     Measurement {
         rate: median_of(|sample| Some(sample.rate)).unwrap_or(f64::NAN),
         p50_us: median_of(|sample| Some(sample.p50_us)).unwrap_or(f64::NAN),
@@ -116,7 +130,8 @@ fn median(samples: &[Measurement]) -> Measurement {
         resident_mib: median_of(|sample| sample.resident_mib),
         written_bytes: median_of(|sample| sample.written_bytes),
         generator_cpu_us: median_of(|sample| sample.generator_cpu_us),
-        rate_range: rate_range.filter(|_| samples.len() > 1),
+        rate_range: range_of(|sample| sample.rate),
+        cpu_range: range_of(|sample| sample.cpu_us),
     }
 }
 
@@ -126,8 +141,9 @@ pub(crate) fn print(report: &Report) {
     if !report.rows.is_empty() {
         print_rows(&report.rows);
     }
-    for Figure { name, value, unit } in &report.figures {
-        println!("{name}: {value:.2} {unit}");
+    for Figure { name, value, unit, range } in &report.figures {
+        let range = range.map(|(lowest, highest)| format!(" ({lowest:.2} to {highest:.2})"));
+        println!("{name}: {value:.2} {unit}{}", range.unwrap_or_default());
     }
     for (product, version) in &report.versions {
         println!("{product} {version}");

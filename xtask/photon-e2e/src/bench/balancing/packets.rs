@@ -124,7 +124,7 @@ async fn run_rounds(
 }
 
 fn sample_from_cost(us: f64) -> Measurement {
-    Measurement { rate: 1e6 / us, p50_us: us, p99_us: us, cpu_us: us, ..Measurement::default() }
+    Measurement { rate: 1e6 / us, p50_us: f64::NAN, p99_us: f64::NAN, cpu_us: us, ..Measurement::default() }
 }
 
 impl Network {

@@ -58,7 +58,7 @@ pub(super) async fn measure(builds: &Builds, measures_etcd: bool, rounds: u32) -
     if let Some(previous) = &builds.previous {
         peers.push((previous.name.to_owned(), previous_samples));
     }
-    Ok(rows(NAME, 1, &ours, &peers))
+    Ok(rows(NAME, 1, &ours, &peers).into_iter().map(Row::into_duration).collect())
 }
 
 fn prepare(dir: &Path) -> Result<Cloud> {

@@ -113,7 +113,7 @@ async fn compare(dir: PathBuf, cases: Vec<(&'static str, Change, usize)>, rounds
             rows.push(Row::from_rounds(name, "alone", 1, &our_samples, &baseline));
         }
     }
-    Ok(rows)
+    Ok(rows.into_iter().map(Row::into_duration).collect())
 }
 
 async fn run_round(control_plane: &mut impl ControlPlane, change: Change, dir: &Path) -> Result<Measurement> {

@@ -18,6 +18,9 @@ pub(crate) struct Figure {
     pub(crate) name: String,
     pub(crate) value: f64,
     pub(crate) unit: String,
+    /// The lowest and the highest value, if `value` is the median of several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) range: Option<(f64, f64)>,
 }
 
 /// The notes of one benchmark.
@@ -30,7 +33,7 @@ pub(crate) struct Notes {
 
 impl Figure {
     pub(crate) fn new(name: impl Into<String>, value: f64, unit: impl Into<String>) -> Self {
-        Self { name: name.into(), value, unit: unit.into() }
+        Self { name: name.into(), value, unit: unit.into(), range: None }
     }
 }
 

@@ -63,9 +63,7 @@ duration() {
         durations_us+=($((${EPOCHREALTIME//[!0-9]/} - started)))
         cat answer >> "$1.answers"
     done
-    mapfile -t durations_us < <(printf '%s\n' "${durations_us[@]}" | sort -n)
-    figure "$1, median" "${durations_us[ROUNDS / 2]} / 1000" ms
-    figure "$1, slowest" "${durations_us[-1]} / 1000" ms
+    median_figure "$1" ms 1000 <<< "${durations_us[*]}"
 }
 
 # all_answers LABEL FILTER: a quick "unknown" is no result.

@@ -14,15 +14,14 @@ in_background() {
     # shellcheck disable=SC2034 # It is common.sh's.
     pids[$1]=$!
 }
-median() { sort -g | sed -n "$((ROUNDS / 2 + 1))p"; }
 # compare NAME UNIT COMMAND: the command prints a figure for a port, which is FiberLB's or Caddy's.
 compare() {
     local port
     for _ in $(seq $ROUNDS); do
         for port in 443 8443; do "$3" $port >> "$3.$port"; done
     done
-    figure "$1, FiberLB" "$(median < "$3.443")" "$2"
-    figure "$1, Caddy" "$(median < "$3.8443")" "$2"
+    median_figure "$1, FiberLB" "$2" < "$3.443"
+    median_figure "$1, Caddy" "$2" < "$3.8443"
 }
 
 certificate www www.example upload.example

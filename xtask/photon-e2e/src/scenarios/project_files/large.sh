@@ -2,6 +2,7 @@
 # Measures a file of 500 resources, 50 of each of ten kinds. Each figure is a line of JSON in `figures`.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/common.sh"
+. "$(dirname "$0")/../large_cloud/figures.sh"
 
 # measure LABEL ROUNDS COMMAND...: records the median.
 measure() {
@@ -11,8 +12,7 @@ measure() {
         "${@:3}"
         durations_us+=($((${EPOCHREALTIME/./} - start)))
     done
-    mapfile -t durations_us < <(printf '%s\n' "${durations_us[@]}" | sort -n)
-    jq -nc --arg name "$1" --argjson us "${durations_us[$2 / 2]}" '{$name, value: ($us / 1000), unit: "ms"}' >> figures
+    median_figure "$1" ms 1000 <<< "${durations_us[*]}"
 }
 
 shop dns zone create shop.example

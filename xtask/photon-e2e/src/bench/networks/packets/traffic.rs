@@ -143,7 +143,7 @@ fn open_connection(source_port: Option<u16>, destination: &SockaddrIn) -> io::Re
 }
 
 fn sample_from_cost(cpu_us: f64) -> Measurement {
-    Measurement { rate: 1e6 / cpu_us, p50_us: cpu_us, p99_us: cpu_us, cpu_us, ..Measurement::default() }
+    Measurement { rate: 1e6 / cpu_us, p50_us: f64::NAN, p99_us: f64::NAN, cpu_us, ..Measurement::default() }
 }
 
 /// Repeats `work`, and returns the thread's CPU microseconds per iteration.
