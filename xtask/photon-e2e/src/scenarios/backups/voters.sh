@@ -19,9 +19,13 @@ photon backup schedule nas/archives --every 20s --keep 1 --passphrase-file passp
 photon backup schedule shared --every 20s --keep 2 --only metadata --data n1
 backup() { on n3 backup "$@" --data n3; }
 
-is_n1_writing() { compgen -G 'nas/repository/photon-locks/*.write' && test -e n1/backup.tmp; }
-eventually is_n1_writing
+# A backup that has taken its own lock watches the lock of an unknown process for a minute, which holds it there.
+echo '{"host": "elsewhere", "pid": 1}' > nas/repository/photon-locks/rival.write
+eventually grep 'is locked by process 1 on' n1/logs/backup.log
+is_n1_writing() { compgen -G 'nas/repository/photon-locks/*-*.write' && test -e n1/backup.tmp; }
+is_n1_writing
 stop n1 KILL
+rm nas/repository/photon-locks/rival.write
 rm passphrase
 eventually prints 'the backup process or its node stopped' backup schedules
 WITHIN=180 eventually query 'length == 3 and all(.last_result | .node == "n3" and .error == "")' schedules
