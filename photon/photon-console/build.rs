@@ -8,7 +8,8 @@ use std::{
 use pulldown_cmark::{CowStr, Event, Options, Parser, Tag, TagEnd, html};
 
 const DOCS: &str = "../../docs";
-const TOP_PAGES: [&str; 5] = ["README.md", "comparison.md", "concepts.md", "getting-started.md", "shop.md"];
+const TOP_PAGES: [&str; 6] =
+    ["README.md", "comparison.md", "concepts.md", "getting-started.md", "shop.md", "survive.md"];
 /// The embedded directories of the manual.
 const CHAPTERS: [&str; 4] = ["guides", "images", "operations", "reference"];
 

@@ -11,6 +11,11 @@ pub(super) async fn tutorials_end_with_an_instance_and_a_shop(run: Run) -> Resul
     script(run, "one_cloud/tutorial.sh").await
 }
 
+pub(super) async fn tutorial_takes_one_node_to_three_that_survive_a_power_cut(run: Run) -> Result<()> {
+    build_image(&run)?;
+    script(run, "one_cloud/survive.sh").await
+}
+
 pub(super) async fn shop_loses_no_order_when_services_and_a_host_are_killed(run: Run) -> Result<()> {
     build_image(&run)?;
     script(run, "one_cloud/shop.sh").await

@@ -24,6 +24,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   150 why::console_follows_a_request_and_repairs_it "root ip chromium node npm nft iptables curl busybox qemu-system-x86_64 qemu-img",
     Gate Flaredb    50 one_cloud::tutorials_end_with_an_instance_and_a_shop "root ip curl dig jq nft iptables openssl python3 socat ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
     Full Flaredb   543 one_cloud::shop_loses_no_order_when_services_and_a_host_are_killed "root ip curl dig jq nft iptables openssl python3 socat ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
+    Full Flaredb   240 one_cloud::tutorial_takes_one_node_to_three_that_survive_a_power_cut "root ip curl dig jq nft openssl socat dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
     Full Flaredb    22 one_cloud::projects_with_the_same_addresses_are_isolated "root ip jq nft socat",
     Full Flaredb    49 one_cloud::why_agrees_with_packets_of_hosts_balancers_and_the_outside "root ip jq nft socat",
     Full Flaredb    36 one_cloud::guests_share_a_lan_with_other_devices "root ip dig jq nft ping socat keepalived",
