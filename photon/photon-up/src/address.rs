@@ -90,6 +90,10 @@ fn add_address(paths: &Paths, node: &LocalNode) -> Result<()> {
         node.address
     );
     let _lock = deployment::lock(&paths.data)?;
+    if LocalNode::read(paths)?.is_none() {
+        // A busy port must not leave the services stopped.
+        renumbering::check_ports(&node.layout(plan::plan(paths, None)?))?;
+    }
     let new_layout = node.layout(renumbering::stop_services(paths)?);
     renumbering::check_ports(&new_layout)?;
     let pending = paths.data.join(PENDING_ADDRESS_FILE);

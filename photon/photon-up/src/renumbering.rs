@@ -60,6 +60,10 @@ pub(crate) fn run(
     let _lock = deployment::lock(&paths.data)?;
     let change = Move::new(credential_store, node.address, address, peers);
     change.check()?;
+    // At an unchanged address, the node's own services hold the ports until they stop.
+    if address != node.address {
+        check_ports(&Layout { address, ..plan(paths, None)? })?;
+    }
 
     let layout = Layout { address, ..stop_services(paths)? };
     check_ports(&layout)?;

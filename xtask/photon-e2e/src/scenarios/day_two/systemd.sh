@@ -51,7 +51,12 @@ eventually prints "$first" inside 'curl -fsS -m5 127.0.0.1/cgi-bin/who'
 # So does a new address, which needs neither `photon down` nor `--install`.
 inside 'ip link add lan up type bridge'
 for address in 192.168.1.10 192.168.1.11; do
-    inside "ip -4 address flush lan; ip address add $address/24 dev lan; photon up --address $address"
+    inside "ip -4 address flush lan; ip address add $address/24 dev lan"
+    # A busy port is refused before the services stop.
+    inside "systemd-run --unit squatter --socket-property ListenStream=$address:9000 true"
+    refused 9000 inside "photon up --address $address"
+    inside 'systemctl is-active flashdns && systemctl stop squatter.socket'
+    inside "photon up --address $address"
     eventually prints $address inside 'photon node list'
     eventually prints "$first" inside 'curl -fsS -m5 127.0.0.1/cgi-bin/who'
 done
