@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     metadata::records::DiskState,
     storage::{
-        cluster::{View, failed_disk_advice},
+        cluster::{RESTART, View, failed_disk_advice},
         disks::Disks,
         folders::{Folders, Objection},
     },
@@ -52,7 +52,7 @@ pub(crate) async fn report(
         match own().find(|(disk, info)| !is_present(**disk) && info.record.failure.is_none()) {
             Some((disk, _)) => {
                 let fix = FixKind::RemoveDisk.fix().with("disk", disk);
-                let advice = format!("mount it and restart, or, if it is permanently lost: {fix}");
+                let advice = format!("mount it and {RESTART}, or, if it is permanently lost: {fix}");
                 missing.warn_with_fix(format!("{} is missing", view.name(*disk)), advice, fix);
             }
             None => missing.ok(),
@@ -69,7 +69,7 @@ pub(crate) async fn report(
             None if folders.errors.is_empty() => failed.ok(),
             None => failed.warn(
                 format!("a disk cannot be opened: {}", folders.errors.join("; ")),
-                "repair or replace it, and restart",
+                format!("repair or replace it, and {RESTART}"),
             ),
         }
         match unused_folder(&view, &address, &folders) {

@@ -18,7 +18,7 @@ use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
-    join::{DiskRegistrar, NO_DISKS, NodeLocation, failed_disk_advice},
+    join::{DiskRegistrar, NO_DISKS, NodeLocation, RESTART, failed_disk_advice},
     placement_controller::PlacementController,
     view::{KnownDisk, View},
 };

@@ -127,14 +127,14 @@ impl DiskRegistrar {
         let view = self.cluster().view();
         let message = match (failed, &self.folders.errors[..]) {
             ([(disk, reason), ..], _) if reason.is_empty() => format!(
-                "{} is missing; mount it and restart, or, if it is permanently lost: photon storage disk remove {disk}",
+                "{} is missing; mount it and {RESTART}, or, if it is permanently lost: photon storage disk remove {disk}",
                 view.name(*disk)
             ),
             ([(disk, reason), ..], _) => {
                 format!("{} has failed: {reason}; {}", view.name(*disk), failed_disk_advice(*disk))
             }
             ([], [reason, ..]) => {
-                format!("a disk cannot be opened: {reason}; repair or replace it, and restart")
+                format!("a disk cannot be opened: {reason}; repair or replace it, and {RESTART}")
             }
             ([], []) => return condition.ok(),
         };
@@ -335,7 +335,12 @@ impl DiskRegistrar {
     }
 }
 
+/// Under systemd, only `photon up` gives the service's user a new file system.
+pub(crate) const RESTART: &str = "restart (under systemd, with `photon up --install`)";
+
 /// The operator's instructions for a failed disk.
 pub(crate) fn failed_disk_advice(disk: DiskId) -> String {
-    format!("repair it and restart, or replace it, restart, and run: photon storage disk remove {disk}")
+    format!(
+        "repair or replace it, and {RESTART}; after a replacement, then run: photon storage disk remove {disk}"
+    )
 }

@@ -63,7 +63,7 @@ pub(super) fn rows(findings: &Findings) -> Vec<Finding> {
         rows.push(finding(
             "all disks",
             format!("keep {objects} on too few nodes or disks"),
-            "wait while `photon status` shows data being filled or re-encoded; otherwise add disks",
+            "wait while `photon storage status` shows data being filled or re-encoded; otherwise add disks",
         ));
     }
     if findings.left_over_data > 0 {
