@@ -130,15 +130,15 @@ const TOKEN_EXAMPLES: &str = "Examples:
 
 const NODE_EXAMPLES: &str = "Examples:
   photon node add root@10.0.0.2 root@10.0.0.3 --package photon.deb
-  photon node replace m2 root@10.0.0.4 --package photon.deb
+  photon node replace node-2 root@10.0.0.4 --package photon.deb
   photon node list
   photon node list --service vm
   photon node top
-  photon node check m2
-  photon node maintenance m2
-  photon node drain m2
-  photon node remove m2
-  photon node promote m4
+  photon node check node-2
+  photon node maintenance node-2
+  photon node drain node-2
+  photon node remove node-2
+  photon node promote node-4
 
 For a host without SSH, `photon token create --join --voter` prints the command that adds it.";
 

@@ -71,7 +71,7 @@ const ADDRESS_POOL_EXAMPLES: &str = "Examples:
   photon lb address-pool create office --range 10.0.0.200-10.0.0.220
   photon lb address-pool create public --range 192.0.2.0/28 --announce bgp
   photon lb address-pool list
-  photon lb address-pool update office --node host-1 --node host-2
+  photon lb address-pool update office --node node-1 --node node-2
   photon lb address-pool delete office";
 
 const LISTENER_EXAMPLES: &str = "Examples:

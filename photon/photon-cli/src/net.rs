@@ -69,7 +69,7 @@ const PORT_EXAMPLES: &str = "Examples:
 
 const PLUG_EXAMPLES: &str = "Examples:
   photon net plug web-1 --namespace web
-  photon net plug web-1 --namespace web --interface eth1 --node host-1
+  photon net plug web-1 --namespace web --interface eth1 --node node-1
   photon net plug web-2 --tap tap0 --user 1000
   photon net plug --new shop --namespace web";
 

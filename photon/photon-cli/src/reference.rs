@@ -14,13 +14,16 @@ const HEADER: &str = "# Commands
 A command's `--help` also has examples. See also the [conventions and exit codes](cli.md). All commands have these options:
 ";
 
-fn add_sections(page: &mut String, path: &str, command: &Command) {
+fn add_sections(page: &mut String, path: &str, command: &Command, parent: &Command) {
     let is_top_level = path.split(' ').count() == 2;
+    let is_inherited = |argument: &Arg| {
+        parent.get_arguments().any(|other| other.is_global_set() && other.get_id() == argument.get_id())
+    };
     if is_top_level || !command.is_subcommand_required_set() {
         let level = if is_top_level { "##" } else { "###" };
         let about = escape(&command.get_about().unwrap().to_string());
         writeln!(page, "\n{level} {path}\n\n{about}.").unwrap();
-        add_arguments(page, command.get_arguments().filter(|argument| !argument.is_global_set()));
+        add_arguments(page, command.get_arguments().filter(|argument| !is_inherited(argument)));
     }
     add_children(page, path, command);
 }
@@ -28,7 +31,7 @@ fn add_sections(page: &mut String, path: &str, command: &Command) {
 fn add_children(page: &mut String, path: &str, command: &Command) {
     let is_listed = |child: &&Command| !child.is_hide_set() && child.get_name() != "help";
     for child in command.get_subcommands().filter(is_listed) {
-        add_sections(page, &format!("{path} {}", child.get_name()), child);
+        add_sections(page, &format!("{path} {}", child.get_name()), child, command);
     }
 }
 

@@ -29,7 +29,7 @@ use crate::{
 
 pub(crate) const EXAMPLES: &str = "Examples:
   photon upgrade photon_0.5.0_amd64.deb
-  photon upgrade photon-0.5.0-linux-x86_64.tar.gz --ssh m2=ada@m2.example.org --ssh m3=m3
+  photon upgrade photon-0.5.0-linux-x86_64.tar.gz --ssh node-2=ada@node-2.example.org --ssh node-3=node-3
 
 Instances keep running. If the command is interrupted, repeat it.";
 
@@ -53,7 +53,8 @@ pub(crate) struct Upgrade {
 
 fn parse_destination(text: &str) -> Result<(String, String), &'static str> {
     let pair = text.split_once('=').filter(|(node, host)| !node.is_empty() && !host.is_empty());
-    pair.map(|(node, host)| (node.to_owned(), host.to_owned())).ok_or("expected NODE=HOST, such as m2=ada@m2")
+    pair.map(|(node, host)| (node.to_owned(), host.to_owned()))
+        .ok_or("expected NODE=HOST, such as node-2=ada@node-2")
 }
 
 /// A node whose host has run the package's program.

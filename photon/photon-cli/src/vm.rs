@@ -62,7 +62,7 @@ const LAUNCH_EXAMPLES: &str = "Examples:
 
 const MOVE_EXAMPLES: &str = "Examples:
   photon vm move web
-  photon vm move web host-2 --mode paused
+  photon vm move web node-2 --mode paused
   photon vm move web --cancel";
 
 const SSH_EXAMPLES: &str = "Examples:

@@ -46,7 +46,7 @@ pub(crate) enum OrphanCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct OrphanSelector {
-    /// Orphan ID, as shown by `photon vm orphan list`.
+    /// Orphan ID, as shown by `photon vm orphan list`. To adopt an outdated replica, its volume's ID.
     id: Uuid,
     /// Node that holds the orphan, if several do.
     #[arg(long)]

@@ -4,10 +4,7 @@
 . "$(dirname "$0")/../scripts/lan.sh"
 
 # step N: the page's Nth block. The passphrase goes into the scenario's directory.
-step() {
-    awk -v wanted="$1" '/^```/ { is_inside = $0 == "```sh" && ++count == wanted; next } is_inside' "${repository:?}/docs/survive.md" |
-        sed "s|/root/|$PWD/|g"
-}
+step() { sh_block survive.md "$1" | sed "s|/root/|$PWD/|g"; }
 # options N: the options of that block's `photon up`. These hosts have no systemd.
 options() { step "$1" | sed -e 's/^photon up --install //' -e "s/pcj_…/${token-}/"; }
 # The operator's computer is this namespace, so that node-1 can lose all its processes.

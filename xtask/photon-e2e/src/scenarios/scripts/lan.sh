@@ -104,6 +104,8 @@ as() { PHOTON_CONFIG=$PWD/$1.toml at pc "$PHOTON" --timeout-s 60 "${@:2}"; }
 repository=$(realpath "$(dirname "$0")/../../../../..")
 # blocks PAGE LANGUAGE: the code blocks of a page of the manual.
 blocks() { sed -n "/^\`\`\`$2\$/,/^\`\`\`\$/{/^\`\`\`/!p}" "$repository/docs/$1"; }
+# sh_block PAGE N: its Nth block of shell commands.
+sh_block() { awk -v number="$2" '/^```/ { is_inside = $0 == "```sh" && ++count == number; next } is_inside' "$repository/docs/$1"; }
 # Needs debian:13 from mirror_debian.
 type_shop_tutorial() {
     blocks shop.md toml > shop.toml

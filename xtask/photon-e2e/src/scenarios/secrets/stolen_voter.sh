@@ -5,8 +5,7 @@
 
 # follow_manual N: runs the page's Nth block of commands.
 follow_manual() {
-    awk -v wanted="$1" '/^```/ { inside = $0 == "```sh" && ++count == wanted; next } inside' \
-        "$(dirname "$0")/../../../../../docs/operations/secrets.md" > typed.sh
+    sh_block operations/secrets.md "$1" | sed s/node-3/n3/ > typed.sh
     . typed.sh < /dev/null
 }
 # Each request makes a new connection, and none is repeated.
