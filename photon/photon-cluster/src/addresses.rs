@@ -14,6 +14,7 @@ mod claims;
 mod exchange;
 #[cfg(test)]
 mod tests;
+mod text;
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -27,6 +28,7 @@ use self::claims::{Claims, Statement};
 pub use self::{
     announce::{Move, MoveError},
     exchange::{ClaimService, follow},
+    text::{mentions, replace_mentions},
 };
 use crate::{
     CredentialError, CredentialStore, ROSTER,
@@ -176,15 +178,6 @@ impl CredentialStore {
         }
         if roster == stored { Ok(()) } else { self.write(ROSTER, roster.text().as_bytes()) }
     }
-}
-
-/// Returns the IP addresses in a text, such as a URL, a prefix or a line of a configuration file.
-pub fn mentions(text: &str) -> impl Iterator<Item = IpAddr> {
-    let words = text.split(|character: char| !character.is_ascii_alphanumeric() && !".:".contains(character));
-    words.flat_map(|word| match word.parse() {
-        Ok(address) => vec![address],
-        Err(_) => word.split(':').filter_map(|part| part.parse().ok()).collect(),
-    })
 }
 
 /// Leaves out the workers, so that none can redirect a store's member or its clients.

@@ -144,16 +144,6 @@ fn running_node_supersedes_a_claim_that_its_files_have_lost() {
     assert_eq!(nodes[1].roster()[0], ip(31));
 }
 
-#[test]
-fn addresses_are_found_in_urls_prefixes_and_lists() {
-    let text =
-        r#"api = ["https://10.0.0.1:7001", "[fd00::2]:53", "10.0.0.0/24", "ip4:10.0.0.3", "v1.2.3.4"]"#;
-
-    let found: Vec<_> = mentions(text).map(|address| address.to_string()).collect();
-
-    assert_eq!(found, ["10.0.0.1", "fd00::2", "10.0.0.0", "10.0.0.3"]);
-}
-
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 

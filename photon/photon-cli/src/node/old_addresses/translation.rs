@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
-use photon_cluster::addresses::mentions;
+use photon_cluster::addresses::replace_mentions;
 
 /// Maps old addresses to new ones.
 #[derive(Debug, Clone, Default)]
@@ -69,21 +69,10 @@ impl Translation {
 
     /// Returns `text` with new addresses and prefixes, or `None` if it has no outdated one.
     pub(super) fn rewrite(&self, text: &str) -> Option<String> {
-        let mut rewritten = String::new();
-        let mut rest = text;
-        for address in mentions(text) {
-            let Some((before, after)) = rest.split_once(&address.to_string()) else { continue };
-            let replacement = match prefix_length(after) {
-                Some(length) if length < IpNet::from(address).max_prefix_len() => {
-                    self.prefix(address, length)
-                }
-                _ => self.address(address),
-            };
-            rewritten += before;
-            rewritten += &replacement.unwrap_or(address).to_string();
-            rest = after;
-        }
-        rewritten += rest;
+        let rewritten = replace_mentions(text, |address, prefix_length| match prefix_length {
+            Some(length) if length < IpNet::from(address).max_prefix_len() => self.prefix(address, length),
+            _ => self.address(address),
+        });
         (rewritten != text).then_some(rewritten)
     }
 
@@ -116,11 +105,6 @@ impl Translation {
     }
 }
 
-/// Parses the `/LENGTH` at the start of `text`.
-fn prefix_length(text: &str) -> Option<u8> {
-    text.strip_prefix('/')?.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -146,6 +130,7 @@ mod tests {
             ("https://10.0.0.10:9000/a", Some("https://192.168.7.10:9000/a")),
             ("https://[fd00::1]:9000", Some("https://[fd07::b]:9000")),
             ("fd00::77", Some("fd07::77")),
+            ("FD00:0::77", Some("fd07::77")),
             ("10.0.0.128/25", Some("192.168.7.128/25")),
             ("v=spf1 ip4:110.0.0.1 ip4:10.0.0.1 -all", Some("v=spf1 ip4:110.0.0.1 ip4:192.168.7.11 -all")),
             ("10.0.0.0/8", None),
