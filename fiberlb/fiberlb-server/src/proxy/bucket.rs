@@ -11,6 +11,7 @@
 //! - A download never mixes two versions of an object.
 
 mod objects;
+mod parse;
 mod site;
 
 use std::{

@@ -3,6 +3,8 @@
 //! The encoder is flushed after each read from the member, so a stream is never delayed. A compressed response is
 //! chunked and has a weak `ETag`, because its bytes depend on those reads.
 
+mod headers;
+
 use std::{
     cell::Cell,
     fmt,
@@ -13,6 +15,7 @@ use std::{
 use fiberlb_http::{Framing, Request, ResponseHead, Version};
 use flate2::{Compression, write::GzEncoder};
 
+use self::headers::{Coding, elements, is_text, preferred_coding};
 use crate::metadata::handling::RewriteRecord;
 
 /// A shorter body fits in one packet anyway.
@@ -22,17 +25,6 @@ const ENCODERS_MAX: usize = 256;
 const GZIP_LEVEL: u32 = 4;
 const ZSTD_LEVEL: i32 = 1;
 const ZSTD_WINDOW_LOG: u32 = 17;
-const TEXT_TYPES: [&str; 9] = [
-    "application/javascript",
-    "application/json",
-    "application/wasm",
-    "application/x-javascript",
-    "application/x-ndjson",
-    "application/xml",
-    "font/otf",
-    "font/ttf",
-    "image/x-icon",
-];
 /// These describe the bytes of the original body.
 const OBSOLETE_HEADERS: [&str; 6] =
     ["accept-ranges", "content-digest", "content-length", "content-md5", "repr-digest", "transfer-encoding"];
@@ -41,59 +33,12 @@ thread_local! {
     static ENCODER_COUNT: Cell<usize> = const { Cell::new(0) };
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Coding {
-    Gzip,
-    Zstd,
-}
-
 /// What a request allows for its response.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Acceptance {
     coding: Option<Coding>,
     /// The client revalidates a response with a weak `ETag`.
     has_weak_tag: bool,
-}
-
-/// The elements of all list headers with this name.
-fn elements<'a>(
-    headers: impl Iterator<Item = (&'a str, &'a [u8])>,
-    name: &'static str,
-) -> impl Iterator<Item = &'a str> {
-    let values = headers.filter(move |(other, _)| other.eq_ignore_ascii_case(name));
-    values
-        .filter_map(|(_, value)| str::from_utf8(value).ok())
-        .flat_map(|value| value.split(','))
-        .map(str::trim)
-}
-
-/// Selects the coding with the highest weight, and zstd if they are equal.
-fn preferred_coding<'a>(offers: impl Iterator<Item = &'a str>) -> Option<Coding> {
-    let mut zstd = None;
-    let mut gzip = None;
-    let mut any = None;
-    for offer in offers {
-        let (name, parameter) = offer.split_once(';').unwrap_or((offer, "q=1"));
-        let weight = parameter.split_once('=').and_then(|(_, weight)| weight.trim().parse::<f32>().ok());
-        match name.trim_end() {
-            name if name.eq_ignore_ascii_case("zstd") => zstd = weight,
-            name if name.eq_ignore_ascii_case("gzip") => gzip = weight,
-            "*" => any = weight,
-            _ => {}
-        }
-    }
-    let zstd = zstd.unwrap_or_default();
-    let gzip = gzip.or(any).unwrap_or_default();
-    if zstd > 0.0 && zstd >= gzip { Some(Coding::Zstd) } else { (gzip > 0.0).then_some(Coding::Gzip) }
-}
-
-fn is_text(content_type: &str) -> bool {
-    let essence = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    // An event stream would hold its encoder for hours.
-    (essence.starts_with("text/") && essence != "text/event-stream")
-        || essence.ends_with("+json")
-        || essence.ends_with("+xml")
-        || TEXT_TYPES.contains(&essence.as_str())
 }
 
 /// Whether some client would get this response compressed.
@@ -229,25 +174,5 @@ impl Compressor {
 impl Drop for Compressor {
     fn drop(&mut self) {
         ENCODER_COUNT.set(ENCODER_COUNT.get().saturating_sub(1));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn coding_follows_the_weights() {
-        for (offers, expected) in [
-            ("gzip, deflate, br, zstd", Some(Coding::Zstd)),
-            ("GZIP", Some(Coding::Gzip)),
-            ("zstd;q=0.5, gzip", Some(Coding::Gzip)),
-            ("zstd; q=0, gzip;q=0.0, *", None),
-            ("*", Some(Coding::Gzip)),
-            ("identity, br", None),
-            ("", None),
-        ] {
-            assert_eq!(preferred_coding(offers.split(',').map(str::trim)), expected, "{offers}");
-        }
     }
 }

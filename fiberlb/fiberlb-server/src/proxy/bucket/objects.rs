@@ -18,6 +18,7 @@ use lightningstor_proto::v1::{
 use tokio::time::Instant;
 use tonic::Status;
 
+use super::parse::missing_range;
 use crate::plan::Bucket;
 
 const CACHE_LIFETIME: Duration = Duration::from_millis(500);
@@ -55,10 +56,7 @@ impl Object {
 
     /// The bytes of the object that belong to the body, and are not in `data`.
     fn missing(&self) -> Range<u64> {
-        let start =
-            self.header("content-range").and_then(|range| range.strip_prefix("bytes ")?.split_once('-'));
-        let start: u64 = start.and_then(|(start, _)| start.parse().ok()).unwrap_or_default();
-        start + self.data().len() as u64..start + self.length()
+        missing_range(self.header("content-range"), self.length(), self.data().len() as u64)
     }
 }
 
@@ -171,7 +169,7 @@ impl Objects {
                 return Ok(None);
             }
             let bytes = objects.read_bytes();
-            let last = missing.end.min(missing.start + u64::from(bytes)) - 1;
+            let last = missing.end.min(missing.start.saturating_add(bytes.into())) - 1;
             let range = header("range", format!("bytes={}-{last}", missing.start).as_bytes());
             let part = Box::pin(objects.read(&key, vec![tag.clone(), range], bytes))
                 .await
@@ -179,7 +177,7 @@ impl Objects {
             if part.status() != 206 || part.data().is_empty() {
                 return Err(io::Error::other(format!("S3 answered {} during a download", part.status())));
             }
-            let missing = missing.start + part.data().len() as u64..missing.end;
+            let missing = missing.start.saturating_add(part.data().len() as u64)..missing.end;
             Ok(Some((part.0.data, (objects, key, tag, missing))))
         })
     }

@@ -10,10 +10,12 @@ use futures::{
 };
 use http::StatusCode;
 use lightningstor_proto::v1::SiteObjectHeader;
-use percent_encoding::percent_decode_str;
 use tonic::Code;
 
-use super::objects::{Object, Objects, header};
+use super::{
+    objects::{Object, Objects, header},
+    parse::key_for,
+};
 use crate::handling::INDEX_PAGE;
 
 /// The object that is served with status 404 for a missing path.
@@ -65,19 +67,6 @@ impl SiteRequest {
             headers,
         }
     }
-}
-
-/// The key for a path, or `None` if the path is malformed or could be read as leaving its directory.
-fn key_for(path: &str) -> Option<String> {
-    let mut key = percent_decode_str(path.strip_prefix('/')?).decode_utf8().ok()?.into_owned();
-    if key.split(['/', '\\']).any(|segment| matches!(segment, "." | "..")) || key.contains(char::is_control) {
-        return None;
-    }
-    // An encoded slash at the end names no directory, because access rules do not read it as one.
-    if path.ends_with('/') {
-        key.push_str(INDEX_PAGE);
-    }
-    Some(key)
 }
 
 /// Produces the bytes of the response. `request` is `None` if it is malformed.
@@ -177,29 +166,4 @@ fn send(objects: Objects, key: String, object: &Object, status: StatusCode, is_h
     head.push_str("\r\n");
     let start = stream::iter([Ok(head.into()), Ok(object.data().clone())]);
     if is_head { start.boxed_local() } else { start.chain(objects.rest(key, object)).boxed_local() }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn key_is_decoded_once_and_stays_in_its_directory() {
-        for (path, expected) in [
-            ("/", Some("index.html")),
-            ("/docs/", Some("docs/index.html")),
-            ("/docs%2F", Some("docs/")),
-            ("/a%20b+c.txt", Some("a b+c.txt")),
-            ("/%252e%252e/x", Some("%2e%2e/x")),
-            ("/../other/x", None),
-            ("/a/%2e%2e/x", None),
-            ("/a/..%2Fx", None),
-            ("/a/..%5Cx", None),
-            ("/a%00", None),
-            ("/%ff", None),
-            ("*", None),
-        ] {
-            assert_eq!(key_for(path).as_deref(), expected, "{path}");
-        }
-    }
 }
