@@ -1,5 +1,7 @@
 //! All metadata records except object heads.
 
+mod pattern;
+
 use std::net::SocketAddr;
 
 use lightningstor_extents::DataId;
@@ -8,6 +10,7 @@ pub use photon_projects::DEFAULT_ACCOUNT;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use self::pattern::matches;
 use crate::{
     encryption::EncryptionInfo,
     rules::{
@@ -300,16 +303,6 @@ impl KeyScope {
     pub fn selects(&self, bucket: &str) -> bool {
         self.bucket.as_ref().is_some_and(|list| list.split(',').any(|pattern| matches(pattern, bucket)))
     }
-}
-
-/// Whether a name matches a pattern in which `*` stands for any characters.
-fn matches(pattern: &str, name: &str) -> bool {
-    let Some((start, rest)) = pattern.split_once('*') else { return pattern == name };
-    let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let inner = name.strip_prefix(start).and_then(|name| name.strip_suffix(end));
-    let unmatched = inner
-        .and_then(|inner| middle.split('*').try_fold(inner, |text, part| Some(text.split_once(part)?.1)));
-    unmatched.is_some()
 }
 
 impl Entity for AccessKeyRecord {
