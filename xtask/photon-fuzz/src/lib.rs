@@ -11,16 +11,26 @@
 
 mod bgp;
 mod dns;
+mod group;
 mod http1;
 mod input;
+mod network_input;
+mod operator_input;
 mod proxy;
 mod sigv4;
+mod stand_ins;
 mod vm;
 
 #[path = "../../../fiberlb/fiberlb-server/src"]
 #[allow(dead_code, reason = "the target uses only the parser")]
 mod fiberlb {
     pub(crate) mod proxy_protocol;
+}
+
+#[path = "../../../flaredb/flaredb-client/src"]
+#[allow(dead_code, unreachable_pub, unused_imports, reason = "the target uses only some of the exports")]
+mod flaredb_client {
+    pub(crate) mod snapshot_file;
 }
 
 // `headers` has submodules, which rustc finds only if the path names their directory.
@@ -42,7 +52,10 @@ mod images {
     };
 }
 
-use self::vm::failure;
+use self::{
+    stand_ins::{EngineError, codec, deprecated, duration, handling},
+    vm::failure,
+};
 
 /// A parser together with the invariants that it must keep.
 #[derive(Debug)]
@@ -64,6 +77,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "hpack", check: proxy::http2::check, seeds: proxy::http2::seeds },
     Target { name: "http1", check: http1::check, seeds: http1::seeds },
     Target { name: "image", check: images::target::check, seeds: images::target::seeds },
+    Target { name: "network-input", check: network_input::check, seeds: network_input::seeds },
+    Target { name: "operator-input", check: operator_input::check, seeds: operator_input::seeds },
     Target { name: "ova", check: vm::import::check_ova, seeds: vm::import::seeds::ova },
     Target { name: "proxy-protocol", check: proxy::header::check, seeds: proxy::header::seeds },
     Target { name: "sigv4", check: sigv4::check, seeds: sigv4::seeds::all },

@@ -20,7 +20,7 @@ pub(crate) fn all() -> Vec<Vec<u8>> {
     let request =
         Request { method: "PUT", path: PATH, query: "partNumber=1&uploadId=a%2Fb", headers: &[HOST] };
     let query = signer(&endpoint).sign_query(&request, 60).unwrap();
-    let metadata = [HOST, ("X-Amz-Meta-A", b"one  two"), ("accept", b"three"), ("Accept", b"four")];
+    let metadata = [HOST, ("X-Amz-Meta-A", b"one  two\tthree"), ("accept", b"three"), ("Accept", b"four")];
     let (hashed, _) = signed_head(&Request { headers: &metadata, ..request }, &Digest::of(DATA).to_string());
     let anonymous = "PUT /bucket/key HTTP/1.1\r\nx-amz-content-sha256: STREAMING-UNSIGNED-PAYLOAD-TRAILER\r\n\
                      x-amz-decoded-content-length: 3\r\nx-amz-trailer: x-amz-checksum-crc32\r\n\
