@@ -27,9 +27,13 @@ pub fn replace_mentions(text: &str, replace: impl Fn(IpAddr, Option<u8>) -> Opti
 /// Returns each address with its position.
 fn locate(text: &str) -> impl Iterator<Item = (Range<usize>, IpAddr)> {
     let words = text.split(|character: char| !character.is_ascii_alphanumeric() && !".:".contains(character));
-    let candidates = words.flat_map(|word| match word.parse::<IpAddr>() {
-        Ok(_) => vec![word],
-        Err(_) => word.split(':').collect(),
+    let candidates = words.flat_map(|word| {
+        // SPF writes `ip6:` before an address.
+        let word = word.strip_prefix("ip6:").unwrap_or(word);
+        match word.parse::<IpAddr>() {
+            Ok(_) => vec![word],
+            Err(_) => word.split(':').collect(),
+        }
     });
     candidates.filter_map(move |candidate| {
         let address = candidate.parse::<IpAddr>().ok()?;
@@ -62,6 +66,7 @@ mod tests {
         let new_address = IpAddr::from([192, 0, 2, 1]);
         for (text, expected) in [
             ("a:10.0.0.1.example.org ip4:10.0.0.1", "a:10.0.0.1.example.org ip4:192.0.2.1"),
+            ("v=spf1 ip6:fd00::1 -all", "v=spf1 ip6:192.0.2.1 -all"),
             ("é FD00:0::1/64", "é 192.0.2.1/64"),
         ] {
             assert_eq!(replace_mentions(text, |_, _| Some(new_address)), expected);
