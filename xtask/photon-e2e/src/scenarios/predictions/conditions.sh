@@ -22,9 +22,13 @@ begin_drain() {
     subject=$(of db .machine)
     record "drain $subject"
     photon node drain "$subject"
+    drained_node=$subject
     victim=$(of db .machine)
 }
-end_drain() { photon node drain "$subject" --cancel; }
+end_drain() {
+    photon node drain "$subject" --cancel
+    drained_node=
+}
 
 begin_maintenance() {
     choose "${nodes[@]}"

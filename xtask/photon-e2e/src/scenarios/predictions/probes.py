@@ -11,6 +11,7 @@ from pathlib import Path
 
 TIMEOUT_S = 8
 ADDRESSES = dict(node.split("=") for node in os.environ["PRESENT_NODES"].split())
+DRAINED_NODE = os.environ["DRAINED_NODE"]
 # The name of a function below and its arguments for each resource, which is named `KIND/NAME`.
 INVENTORY = {
     f"{kind}/{name}": probe for kind, name, *probe in map(str.split, Path("inventory.txt").read_text().splitlines())
@@ -128,9 +129,9 @@ def visit(name: str, port: str) -> None:
 
 
 def list_nodes(name: str) -> None:
-    """The name of a site on the nodes' own addresses must lead to exactly the running nodes."""
+    """The name of a site on the nodes' own addresses must lead to exactly the running nodes that are not drained."""
     addresses = set(resolve(name, min(ADDRESSES.values())))
-    if addresses != set(ADDRESSES.values()):
+    if addresses != {address for node, address in ADDRESSES.items() if node != DRAINED_NODE}:
         raise Broken(f"{name} resolves to {sorted(addresses)}")
 
 

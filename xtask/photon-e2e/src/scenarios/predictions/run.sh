@@ -35,7 +35,8 @@ trap 'report_failure "${FUNCNAME[*]:-main}"' ERR
 oracle() {
     local node addresses=()
     for node in $(present "${nodes[@]}"); do addresses+=("$node=$(address_of "$node")"); done
-    PHOTON_CONFIG=$PWD/$(operator_node).toml PRESENT_NODES=${addresses[*]} python3 -B "$scripts/oracle.py" "$@"
+    PHOTON_CONFIG=$PWD/$(operator_node).toml PRESENT_NODES=${addresses[*]} DRAINED_NODE=${drained_node-} \
+        python3 -B "$scripts/oracle.py" "$@"
 }
 # has_problem KIND: reads the latest list. Polling `doctor` would run all checks each time.
 has_problem() { at "$(operator_node)" curl -fsS 127.0.0.1:7306/metrics | grep "^photon_join_problems{.*kind=\"$1\".* 1$"; }
