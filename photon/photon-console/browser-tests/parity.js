@@ -18,7 +18,7 @@ const EXEMPT = {
   "vm exec": "needs a guest agent; in shop.js",
   "backup target add": "two clouds cannot share a location; in fixes.js",
   "net access close": "needs its problem; in fixes.js",
-  "net encryption ": "needs its problem; in cluster.js",
+  "net encryption enable": "needs its problem; in cluster.js",
   "storage replication resume --all": "needs its problem; in forms.js",
   "token create --join --voter": "the form of Add node",
   "migrate run": "not a form",

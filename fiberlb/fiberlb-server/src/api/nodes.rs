@@ -9,7 +9,10 @@ use fiberlb_proto::v1::{
 };
 use metadata_store::{MetadataStore as _, StoreError, Version};
 use photon_records::Progress;
-use photon_runtime::{Action, advice::not_found};
+use photon_runtime::{
+    Action,
+    advice::{invalid_field, not_found},
+};
 use tonic::{Request, Response, Status};
 
 use super::{Api, Caller, wire};
@@ -84,6 +87,9 @@ impl Machines for Api {
     ) -> Result<Response<CordonMachineResponse>, Status> {
         Caller::admit_operator(&request, Action::Admin)?;
         let CordonMachineRequest { name, is_cancelled } = request.into_inner();
+        if name.is_empty() {
+            return Err(invalid_field("name", "expected a node's name"));
+        }
         if !is_cancelled && !self.nodes.all().await.map_err(EditError::from)?.contains_key(&name) {
             return Err(missing_node(&name));
         }

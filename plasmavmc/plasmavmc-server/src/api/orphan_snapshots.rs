@@ -41,6 +41,9 @@ impl Api {
     ) -> Result<Volume, Status> {
         let orphan = parse_id("id", &request.id)?;
         let snapshot = parse_id("snapshot_id", &request.snapshot_id)?;
+        if request.machine.is_empty() {
+            return Err(invalid_field("machine", "expected the name of the node that holds the orphan"));
+        }
         let Stored { project, .. } = self.editor.find::<SnapshotRecord>(Kind::Snapshot, snapshot).await?;
         let storage = match self.route_to_node(&request.machine, credentials).await? {
             Route::Local(reconciler) => reconciler.volumes().clone(),
