@@ -48,6 +48,8 @@ metadata_store::declare_records! {
     PROJECTS = "projects/", RollBack, Restore;
     /// `<node>`: a node's status report.
     NODES = "machines/", Keep, RemainingNodes;
+    /// `<node>`: the node is about to go, so DNS names leave it out.
+    CORDONS = "cordons/", Keep, RemainingNodes;
     /// `<shard>/<node>`: a node's traffic counters for one shard of listeners. Totals never decrease, so they
     /// include lost nodes.
     STATS = "stats/", Keep, Restore;

@@ -48,6 +48,8 @@ pub(crate) struct DesiredState {
     pub(crate) pools: OrdMap<Uuid, Arc<DesiredPool>>,
     pub(crate) certificates: OrdMap<Uuid, Arc<CertificateRecord>>,
     pub(crate) address_pools: AddressPools,
+    /// The nodes that are about to go, and that DNS names therefore leave out.
+    pub(crate) cordoned: BTreeSet<String>,
     pub(crate) isolation: Isolation,
     /// The records that are outdated here because their latest revision could not be decoded.
     pub(crate) unreadable: UnreadableRecords,
@@ -168,6 +170,10 @@ impl photon_records::DesiredState for DesiredState {
     }
 
     fn put(&mut self, key: &str, value: &[u8]) -> bool {
+        if let Some(node) = key.strip_prefix(keys::CORDONS) {
+            self.cordoned.insert(node.to_owned());
+            return true;
+        }
         let Some(parsed_key) = keys::parse(key) else { return self.apply_isolation(key, Some(value)) };
         let result = self.try_put(parsed_key, key, value);
         if let Err(error) = &result {
@@ -178,6 +184,9 @@ impl photon_records::DesiredState for DesiredState {
     }
 
     fn remove(&mut self, key: &str) -> bool {
+        if let Some(node) = key.strip_prefix(keys::CORDONS) {
+            return self.cordoned.remove(node);
+        }
         let Some(parsed_key) = keys::parse(key) else { return self.apply_isolation(key, None) };
         self.unreadable.update(parsed_key, None);
         match parsed_key {

@@ -11,6 +11,7 @@ mod budgets;
 mod certificate_refs;
 mod certificates;
 mod cleanups;
+mod cordons;
 mod dependencies;
 mod guests;
 mod host_names;

@@ -103,7 +103,7 @@ pub(crate) fn serving(
         if nodes.values().all(|node| node.public_address.is_none()) {
             return BTreeSet::from_iter(servers.next().map(|_| Ipv4Addr::LOCALHOST.into()));
         }
-        let cordoned = &plan.source.address_pools.cordoned;
+        let cordoned = &plan.source.cordoned;
         let staying = nodes.iter().filter(|(name, node)| !cordoned.contains(*name) && serves(node));
         let addresses: BTreeSet<_> = staying.filter_map(|(_, node)| node.public_address).collect();
         if addresses.is_empty() {
@@ -216,7 +216,7 @@ mod tests {
         let record = BalancerRecord { dns_name: "shop.example.".to_owned(), ..examples::balancer() };
         state.balancers.insert(BALANCER, record);
         state.listeners.insert(LISTENER, examples::listener(BALANCER, 80, None));
-        state.address_pools.cordoned.insert("2".to_owned());
+        state.cordoned.insert("2".to_owned());
         let plan = Plan::default().next(&state);
         for (failing, expected) in [(&[][..], 1), (&[1], 2)] {
             let (_, addresses) = all_names(&plan, &nodes(failing), Addresses::new());

@@ -1,6 +1,10 @@
 //! The checkpoint format of the desired state: JSON, whose field names later releases must keep reading.
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::Arc,
+};
 
 use imbl::OrdMap;
 use metadata_store::Version;
@@ -28,6 +32,8 @@ struct Checkpoint<B, L, P, C> {
     projects: OrdMap<Uuid, String>,
     #[serde(default)]
     isolation: Isolation,
+    #[serde(default)]
+    cordoned: BTreeSet<String>,
 }
 
 type OwnedCheckpoint = Checkpoint<
@@ -48,6 +54,7 @@ pub(super) fn read(bytes: &[u8]) -> io::Result<DesiredState> {
         unread: unreadable,
         projects,
         isolation,
+        cordoned,
     } = serde_json::from_slice(bytes)?;
     let pools = pools.into_iter().map(|(id, pool)| (id, Arc::new(pool))).collect();
     let certificates = certificates.into_iter().map(|(id, record)| (id, Arc::new(record))).collect();
@@ -61,6 +68,7 @@ pub(super) fn read(bytes: &[u8]) -> io::Result<DesiredState> {
         unreadable,
         projects,
         isolation,
+        cordoned,
     })
 }
 
@@ -75,6 +83,7 @@ pub(super) fn write(desired: &DesiredState) -> io::Result<Vec<u8>> {
         unreadable,
         projects,
         isolation,
+        cordoned,
     } = desired;
     let pools: BTreeMap<_, _> = pools.iter().map(|(id, pool)| (id, &**pool)).collect();
     let certificates: BTreeMap<_, _> = certificates.iter().map(|(id, record)| (id, &**record)).collect();
@@ -88,6 +97,7 @@ pub(super) fn write(desired: &DesiredState) -> io::Result<Vec<u8>> {
         unread: unreadable.clone(),
         projects: projects.clone(),
         isolation: isolation.clone(),
+        cordoned: cordoned.clone(),
     };
     Ok(serde_json::to_vec(&checkpoint)?)
 }

@@ -314,24 +314,6 @@ impl Editor {
         .await
     }
 
-    /// Takes a node out of the DNS names, or returns it. Writes nothing if that is so already.
-    pub(crate) async fn cordon_node(&self, name: &str, is_cordoned: bool) -> Result<Version, EditError> {
-        let (version, pools) = self.address_pools().await?;
-        if pools.cordoned.contains(name) == is_cordoned {
-            return Ok(version);
-        }
-        let change = |pools: &mut AddressPools| {
-            pools.cordoned.remove(name);
-            pools.cordoned.extend(is_cordoned.then(|| name.to_owned()));
-            Ok(())
-        };
-        self.edit_address_pools(EditAddressPools {
-            change: &change,
-            precondition: Precondition::Unconditional,
-        })
-        .await
-    }
-
     async fn edit_address_pools(&self, change: EditAddressPools<'_>) -> Result<Version, EditError> {
         let ((), version) = self.runner.edit(keys::ADDRESS_POOLS, &change).await?;
         Ok(version)

@@ -2,7 +2,7 @@
 //! no I/O.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     net::IpAddr,
     ops::RangeInclusive,
 };
@@ -57,9 +57,6 @@ pub(crate) struct AddressPools {
     /// for the addresses of all nodes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) public: BTreeMap<String, String>,
-    /// The nodes that are about to go, and that DNS names therefore leave out.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) cordoned: BTreeSet<String>,
 }
 
 impl Entity for AddressPools {

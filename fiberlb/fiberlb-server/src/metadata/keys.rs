@@ -153,6 +153,10 @@ pub(crate) fn node(name: &str) -> String {
     format!("{NODES}{name}")
 }
 
+pub(crate) fn cordon(node: &str) -> String {
+    format!("{CORDONS}{node}")
+}
+
 /// The key of one shard of a node's traffic counters. An empty `node` gives the shard's prefix for all nodes.
 pub(crate) fn stats(shard: u8, node: &str) -> String {
     format!("{STATS}{shard}/{node}")

@@ -23,7 +23,8 @@ use crate::backup::stores::{LAYOUTS, Stores};
 const BACKUP_HOLDS: [&str; 2] =
     [lightningstor_records::layout::BACKUP_HOLDS, plasmavmc_records::layout::BACKUP_HOLDS];
 /// The kept paths that a journal without its own list lacks.
-const NOT_IN_EARLIER_JOURNALS: [&str; 7] = [
+const NOT_IN_EARLIER_JOURNALS: [&str; 8] = [
+    fiberlb_records::layout::CORDONS,
     fiberlb_records::layout::STATS,
     photon_projects::layout::DATABASE_BUDGETS,
     photon_projects::layout::DATABASE_DECLARATIONS,

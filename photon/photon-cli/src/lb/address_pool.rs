@@ -161,9 +161,8 @@ impl Row for AddressPoolRow {
     }
 }
 
-/// Runs a `photon lb address-pool` subcommand.
 /// Refuses a range from which a load balancer could take a floating IP. FiberLB does not know those, and the
-/// command continues if PrismNET does not answer.
+/// command continues with a warning if PrismNET does not answer.
 pub(super) async fn ensure_no_floating_ip(command: &AddressPoolCommand, context: Option<&str>) -> Result<()> {
     let (AddressPoolCommand::Create(Create { range: Range(first, last), .. })
     | AddressPoolCommand::Update(Update { range: Some(Range(first, last)), .. })) = command
@@ -176,7 +175,11 @@ pub(super) async fn ensure_no_floating_ip(command: &AddressPoolCommand, context:
         let page = net.floating_ips().list_floating_ips(request).await?.into_inner();
         Ok((page.floating_ips, page.next_page_token))
     });
-    for FloatingIp { address, .. } in floating_ips.await.unwrap_or_default() {
+    let Ok(floating_ips) = floating_ips.await else {
+        remark("warning: PrismNET did not list the floating IPs, so check yourself that the range has none");
+        return Ok(());
+    };
+    for FloatingIp { address, .. } in floating_ips {
         if address.parse().is_ok_and(|address: IpAddr| (*first..=*last).contains(&address)) {
             bail!(Misuse(format!("the range contains the floating IP {address}; choose one without it")));
         }
@@ -184,6 +187,7 @@ pub(super) async fn ensure_no_floating_ip(command: &AddressPoolCommand, context:
     Ok(())
 }
 
+/// Runs a `photon lb address-pool` subcommand.
 pub(super) async fn run(command: AddressPoolCommand, session: &Session) -> Result<()> {
     let mut pools = session.client.address_pools();
     match command {

@@ -43,6 +43,10 @@ pub(super) async fn backup_schedules_outlive_their_voter(run: Run) -> Result<()>
     script(run, "backups/voters.sh").await
 }
 
+pub(super) async fn restore_keeps_a_node_out_of_names_only_during_maintenance(run: Run) -> Result<()> {
+    script(run, "backups/maintenance.sh").await
+}
+
 pub(super) async fn archive_schedule_handles_mounts_and_clocks(run: Run) -> Result<()> {
     script(run, "backups/archives.sh").await
 }

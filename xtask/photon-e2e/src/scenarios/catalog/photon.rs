@@ -93,6 +93,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   150 backups::restored_copies_expire_only_their_own_backups "root ip jq nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb   150 backups::backups_outlive_replaced_secrets "root ip curl jq python3 restic nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    77 backups::backup_target_names_damage_and_gaps "root ip jq",
+    Full Flaredb    50 backups::restore_keeps_a_node_out_of_names_only_during_maintenance "root ip dig jq nft",
     Full Flaredb    98 backups::backup_schedules_outlive_their_voter "root ip jq nft",
     Full Flaredb   110 backups::stalled_target_blocks_no_backup_or_restore "root ip jq nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    70 backups::lost_backups_are_problems_until_a_check_passes "root ip jq nft iptables qemu-system-x86_64 qemu-img",
