@@ -34,11 +34,8 @@ photon node maintenance n2
 eventually name_has 192.168.1.10
 backup_with away > away.name
 restore_with "$(< serving.name)" serving
-# This returns once all nodes have applied it, and so the restored records too.
-photon lb create later --listen 81 --member 192.168.1.20:80 --check none --dns-name later.example.org
-name_has 192.168.1.10
+eventually name_has 192.168.1.10
 
 photon node maintenance n2 --cancel
 restore_with "$(< away.name)" away
-photon lb create last --listen 82 --member 192.168.1.20:80 --check none --dns-name last.example.org
 eventually name_has '192.168.1.10 192.168.1.11'

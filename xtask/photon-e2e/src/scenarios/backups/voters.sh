@@ -15,6 +15,8 @@ eventually prints 'tolerates 1' eval 'photon status 2>&1'
 add_target shared nas/repository
 on n3 backup schedule nas/archives --every 1d --keep 1 --passphrase-file passphrase --data n3
 daily=$(ls nas/archives/*.age)
+# Any voter may run a schedule, so n3 gets the directory back only once n1 is in a backup.
+nsenter --mount --target "${pids[n3]:?}" mount -t tmpfs empty "$PWD/nas"
 photon backup schedule nas/archives --every 20s --keep 1 --passphrase-file passphrase --data n1
 photon backup schedule shared --every 20s --keep 2 --only metadata --data n1
 backup() { on n3 backup "$@" --data n3; }
@@ -24,6 +26,7 @@ echo '{"host": "elsewhere", "pid": 1}' > nas/repository/photon-locks/rival.write
 eventually grep 'is locked by process 1 on' n1/logs/backup.log
 is_n1_writing() { compgen -G 'nas/repository/photon-locks/*-*.write' && test -e n1/backup.tmp; }
 is_n1_writing
+nsenter --mount --target "${pids[n3]}" umount "$PWD/nas"
 stop n1 KILL
 rm nas/repository/photon-locks/rival.write
 rm passphrase
