@@ -133,7 +133,6 @@ impl Recovery {
             "{} is not an address of this node; give the right one: photon node recover --address IP",
             node.address
         );
-        renumbering::ensure_stopped(&old_layout)?;
         for (voter, database) in node.voters.iter().zip(old_layout.databases.iter().cycle()) {
             let is_reachable =
                 TcpStream::connect_timeout(&SocketAddr::new(*voter, database.port), CONNECT_TIMEOUT).is_ok();
@@ -142,6 +141,7 @@ impl Recovery {
                 "the voter at {voter} still answers; recover only when all other voters are stopped for good"
             );
         }
+        renumbering::ensure_stopped(&old_layout)?;
         if let Some(dir) = databases::lost_dir(&old_layout, "flaredb") {
             bail!(
                 "{} is missing or empty; recover on a voter that has its data, or restore a backup",

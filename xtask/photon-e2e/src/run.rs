@@ -58,7 +58,7 @@ pub(crate) struct Options {
     /// Fail if a scenario is skipped.
     #[arg(long)]
     strict: bool,
-    /// Number of concurrent scenarios. Defaults to one per core, and up to two while they leave a core idle.
+    /// Number of concurrent scenarios. Defaults to one per core, and half as many again while they leave a core idle.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(runner::SLOTS_MAX)))]
     jobs: Option<u16>,
     /// With `--tier soak`, keep starting new rounds for this many minutes.

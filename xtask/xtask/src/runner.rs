@@ -69,10 +69,10 @@ impl Slots {
         Self { fixed: count, spare: 0 }
     }
 
-    /// This many jobs, and one more for each core while the host is partly idle.
+    /// This many jobs, and one more for every two cores while the host is partly idle.
     pub fn at_least(count: u16) -> Self {
         let fixed = count.min(SLOTS_MAX);
-        Self { fixed, spare: default_slots().min(SLOTS_MAX - fixed) }
+        Self { fixed, spare: default_slots().div_ceil(2).min(SLOTS_MAX - fixed) }
     }
 }
 
