@@ -96,9 +96,12 @@ add_instances() {
     python3 - << 'END'
 code = b"\xba\xf8\x03" + b"".join(bytes([0xB0, letter, 0xEE]) for letter in b"PROBE\r\n") + b"\xf4\xeb\xfd"
 open("probe.raw", "wb").write(code.ljust(510, b"\0") + b"\x55\xaa")
+# This one first copies itself to the second sector (INT 13h, function 3).
+write = bytes.fromhex("31c0 8ec0 bb007c b80103 b90200 b600 cd13")
+open("writer.raw", "wb").write((write + code).ljust(510, b"\0") + b"\x55\xaa")
 END
     seq 1000 > data.raw
-    truncate --size 1M probe.raw data.raw
+    truncate --size 1M probe.raw writer.raw data.raw
     photon image import probe.raw --name probe --format raw
     photon image catalog update --mirror https://mirror.example.org/images
     photon vm volume import data.raw data --format raw
@@ -113,6 +116,94 @@ END
     digest_of data.raw > "$out/data.sha256"
 }
 
+# Prints a new public key in the format of RFC 8709 §4.
+ssh_key_blob() {
+    printf '\0\0\0\x0bssh-ed25519\0\0\0\x20'
+    openssl genpkey -algorithm ed25519 | openssl pkey -pubout -outform DER | tail -c 32
+}
+
+add_rebuilt_instance() {
+    local user
+    for user in ada bob; do
+        echo "ssh-ed25519 $(ssh_key_blob | base64 --wrap 0) $user" > $user.pub
+        photon vm key import $user.pub --name $user
+    done
+    photon image import writer.raw --name writer --format raw
+    photon vm launch probe three --memory 64M --key ada --cpu-model qemu64 --no-network --off
+    # Only an instance that has never booted takes a key without a guest agent.
+    photon vm key attach bob three
+    photon vm rebuild three --image writer --yes
+    photon vm snapshot create three clean
+    photon vm start three
+    eventually prints PROBE photon vm log three
+    photon vm stop three --now
+    photon vm export three three.raw
+    digest_of writer.raw > "$out/clean.sha256"
+    digest_of three.raw > "$out/three.sha256"
+    refused differ cmp writer.raw three.raw
+}
+
+add_broken_member() {
+    photon vm launch probe gone --memory 64M --no-key --off
+    photon lb create broken --listen 8082/http --member instance:gone:80 --check none
+    photon vm delete gone --yes
+    eventually prints 'has been deleted' photon lb show broken
+}
+
+add_sites() {
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650 -subj /CN=static.example.org \
+        -addext subjectAltName=DNS:static.example.org,DNS:old.example.org -keyout static.key -out "$out/static.crt"
+    photon lb certificate create static --certificate "$out/static.crt" --key static.key
+    seq 1000 > index.html
+    photon storage bucket create www
+    photon storage object put index.html www/index.html
+    photon dns record create example.org static A 192.0.2.2
+    photon lb site add static.example.org --certificate static --member bucket:www --dns-name static.example.org \
+        --replace-dns-records
+    photon lb policy create static.example.org --name private --if 'path starts with /private' --reject
+    photon lb site add old.example.org --certificate static --redirect https://static.example.org
+    photon lb site update shop.example.org --request-body-limit 1KiB --timeout-member-data 10m
+}
+
+add_addresses() {
+    photon lb address-pool create office --range 198.51.100.200-198.51.100.201
+    photon lb create intranet --address-pool office --listen 8083/http --member 127.0.0.1:8000 --check none \
+        --dns-name intranet.example.org
+    photon lb public-address set 203.0.113.10
+    photon lb public-address set edge.example.net --for 198.51.100.200
+    eventually prints 203.0.113.10 dig @127.0.0.1 -p 5300 +short static.example.org
+    eventually prints edge.example.net dig @127.0.0.1 -p 5300 +short intranet.example.org CNAME
+}
+
+add_storage_settings() {
+    photon --output json storage key create --bucket 'www,logs-*' > "$out/buckets-key.txt"
+    photon storage policy minio --new-buckets
+    photon storage copies --at-most 1
+}
+
+add_file_with_access_keys() {
+    cat > "$out/wiki.toml" << 'END'
+name = "wiki"
+
+[access-key.uploads]
+bucket = "www"
+secret-file = "uploads-key.txt"
+
+[access-key.guest]
+bucket = "www"
+
+[instance.wiki]
+image = "probe"
+memory = "64M"
+cpu-model = "qemu64"
+network = []
+no-key = true
+off = true
+user-data.text = "#!/bin/sh\necho ${access-key.guest.id}:${access-key.guest.secret} > /etc/s3-key\n"
+END
+    photon apply "$out/wiki.toml" --project default --yes
+}
+
 add_networks() {
     photon net forward add one 2222:22 10000-10010/udp
     photon net create public --subnet 10.9.0.0/24 --nat true
@@ -125,6 +216,7 @@ add_project_resources() {
     photon project limit team --db-space 64M
     photon db create carts --size 16M --project team
     photon db record put carts ada 'two books' --project team
+    photon db record put carts bob 'one pen' --ttl 30d --project team
     cat > "$out/blog.toml" << 'END'
 name = "blog"
 
@@ -155,7 +247,7 @@ add_safety_nets() {
 
 save_lists() {
     local list words
-    for list in db image lb lb-listener net net-forward net-port net-subnet notify project storage-webhook token user vm vm-volume; do
+    for list in db image lb lb-listener net net-forward net-port net-subnet notify project storage-webhook token user vm vm-key vm-volume; do
         IFS=- read -ra words <<< "$list"
         photon --output json "${words[@]}" list > "$out/$list.json"
     done
@@ -163,10 +255,20 @@ save_lists() {
     photon audit --all --csv > "$out/audit.csv"
 }
 
+# The countdown pauses while the cloud is stopped, so the release that opens the data deletes this record. The
+# namespace is in neither the lists nor the backup, because its counters change.
+add_pending_expiry() {
+    photon db create leases --size 16M --project team
+    photon db record put leases holder ada --ttl 15s --project team
+}
+
 mkdir "$out" srv
 mount --bind srv /srv
 ip link add lan0 up type veth peer lan1
 ip link set lan1 up
+ip link add office0 up type veth peer office1
+ip link set office1 up
+ip address add 198.51.100.1/24 dev office0
 echo "$password" > "$out/password"
 openssl rand -hex 16 > "$out/passphrase"
 openssl rand -hex 16 > "$out/webhook.secret"
@@ -177,10 +279,17 @@ add_objects
 add_zones
 add_load_balancers
 add_instances
+add_broken_member
+add_rebuilt_instance
+add_sites
+add_addresses
 add_networks
 add_project_resources
+add_file_with_access_keys
+add_storage_settings
 add_safety_nets
 save_lists
+add_pending_expiry
 echo "$EPOCHSECONDS" > "$out/time"
 stop cloud TERM
 

@@ -5,6 +5,7 @@
 . "$(dirname "$0")/../scripts/clocks.sh"
 . "$(dirname "$0")/../isolation/system_project.sh"
 . "$(dirname "$0")/recorded_0_4.sh"
+. "$(dirname "$0")/recorded_0_5.sh"
 
 scripts=$(dirname "$0")
 released=$(cd "$scripts/../../../released" && realpath "${RELEASE:?}")
@@ -22,6 +23,7 @@ unpack() {
 }
 
 start_cloud() {
+    if has_records_of_0_5; then add_office_interface; fi
     spawn member python3 "$scripts/recorded_member.py" "$released/webhook.secret"
     start cloud "$PHOTON" up --data /srv/photon
 }
@@ -143,4 +145,5 @@ check_cloud() {
     check_instance
     check_deliveries
     if [[ $RELEASE != 56115841 ]]; then check_records_of_0_4; fi
+    if has_records_of_0_5; then check_records_of_0_5 "$@"; fi
 }

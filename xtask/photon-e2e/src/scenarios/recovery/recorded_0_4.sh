@@ -32,7 +32,7 @@ check_site() {
     prints ' 401' visit_site /admin
     prints 'user=ada 200' visit_site /admin --user "ada:$(cat "$released/password")"
     prints ' 204' visit_site /admin --data open
-    refused 'shop.example.org' photon dns zone delete example.org --yes
+    refused 'in use by load balancer' photon dns zone delete example.org --yes
 }
 
 check_project_file() {

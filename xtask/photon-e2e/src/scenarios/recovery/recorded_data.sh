@@ -11,6 +11,7 @@ has_audit_entries() {
 
 unpack cloud backups
 start_cloud
+if has_records_of_0_5; then check_pending_expiry; fi
 check_cloud
 prints ' 200' list_networks "$(cat "$released/ada.session")"
 eventually has_audit_entries
