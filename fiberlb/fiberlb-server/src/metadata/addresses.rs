@@ -1,11 +1,7 @@
 //! Records of address pools, whose addresses are held by one node at a time (ARP) or by all nodes (BGP). Does
 //! no I/O.
 
-use std::{
-    collections::BTreeMap,
-    net::IpAddr,
-    ops::RangeInclusive,
-};
+use std::{collections::BTreeMap, net::IpAddr, ops::RangeInclusive};
 
 use metadata_store::Entity;
 use ring::digest::{SHA256, digest};

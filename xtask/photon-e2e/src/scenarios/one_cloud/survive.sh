@@ -11,7 +11,7 @@ options() { step "$1" | sed -e 's/^photon up --install //' -e "s/pcj_…/${token
 photon() { on "$operator" "$@"; }
 
 # The starting point, with the first tutorial's fallback for the image.
-operator=node-1
+operator='node-1'
 ip address delete 192.168.1.10/24 dev eth0
 for index in 1 2 3; do
     namespace "node-$index"
@@ -66,7 +66,7 @@ WITHIN=240 eventually prints 'The shop is open' visit
 end_all node-1
 at node-1 ip link set eth0 down
 cut_at=$SECONDS
-operator=node-2
+operator='node-2'
 resolver=192.168.1.11
 eventually s3 before -o fetched
 cmp fetched before
