@@ -44,10 +44,10 @@ impl Api {
         request: UpdateSiteRequest,
     ) -> Result<LoadBalancer, Status> {
         let UpdateSiteRequest { project, load_balancer, spec, expected_version, no_wait } = request;
-        let mut definition = require_spec(spec)?;
         let resource = self.find(caller, &project, Kind::Balancer, &load_balancer).await?;
         let project = &resource.project;
         let id = resource.id;
+        let mut definition = require_spec(spec)?;
         let previous: BalancerRecord = self.editor.object(Kind::Balancer, project, id).await?.record;
         let mut warnings = self.name_new_hosts(caller, project, &previous, &mut definition).await;
 
