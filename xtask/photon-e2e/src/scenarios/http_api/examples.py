@@ -31,7 +31,7 @@ PORTS = {
 FIRST = """
     CreateProject PutBackupTarget CreateNamespace CreateZone ChangeRecordSets CreateNetwork CreateSubnet
     CreatePort CreateLoadBalancer CreatePool CreateListener WriteData ImportImage ImportKeyPair CreateVolume
-    CreateInstance CreateSnapshot SetProjectBudget CreateProjectNamespace
+    CreateInstance CreateSnapshot SetProjectBudget CreateProjectNamespace CreateSite UpdateSite
 """.split()
 TEARDOWN = re.compile("Delete|Remove|Revoke|Detach|Disconnect|Disable|Unplug")
 # The examples that are invalid here, with the reason. A record's placeholder stands for bytes from a backup.
