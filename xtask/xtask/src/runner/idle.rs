@@ -15,7 +15,7 @@ pub(super) fn has_idle_core() -> bool {
     before.zip(sample()).is_some_and(|(before, after)| after.saturating_sub(before) >= IDLE_TICKS_MIN)
 }
 
-/// Returns `None` if this process may use only some of the host's cores, whose idle time then says nothing.
+/// Returns `None` if this process may use only some of the host's cores, whose idle time is then misleading.
 fn idle_ticks(stat: &str, cores: usize) -> Option<u64> {
     let mut lines = stat.lines().filter(|line| line.starts_with("cpu"));
     let idle = lines.next()?.split_whitespace().nth(4)?.parse().ok()?;
