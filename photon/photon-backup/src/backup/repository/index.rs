@@ -65,8 +65,8 @@ impl Index<'_> {
                 findings.damaged_index_files.push(id);
                 continue;
             };
-            // The program rustic marks packs for deletion. They count as unlisted.
-            let mut is_changed = !file.packs_to_delete.is_empty();
+            // The program rustic marks packs for deletion or recovery. They count as unlisted.
+            let mut is_changed = !file.packs_to_delete.is_empty() || !file.packs_to_recover.is_empty();
             file.packs.retain_mut(|entry| {
                 unlisted.remove(&*entry.id);
                 let Some(&size) = sizes.get(&*entry.id) else {
@@ -125,7 +125,7 @@ impl Index<'_> {
                 result => result.ok().flatten(),
             };
             self.backend.ensure_working()?;
-            let entry = blobs.map(|blobs| IndexPack { id: id.into(), blobs, ..IndexPack::default() });
+            let entry = blobs.map(|blobs| pack::index_entry(id, blobs));
             let Some(entry) = entry.filter(|entry| entry.pack_size() == size) else {
                 findings.damaged_packs.insert(id);
                 continue;

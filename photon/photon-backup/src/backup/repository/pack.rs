@@ -106,6 +106,14 @@ pub(super) fn extract(
     let header = cipher.encrypt(&header)?;
     data.extend_from_slice(&header);
     data.extend(u32::try_from(header.len())?.to_le_bytes());
-    let entry = IndexPack { id: id_of(&data).into(), blobs, ..IndexPack::default() };
+    let entry = index_entry(id_of(&data), blobs);
     Ok((data.into(), entry))
+}
+
+/// Returns the entry of a pack in an index file.
+pub(super) fn index_entry(id: Id, blobs: Vec<IndexBlob>) -> IndexPack {
+    let mut entry = IndexPack::default();
+    entry.id = id.into();
+    entry.blobs = blobs;
+    entry
 }
