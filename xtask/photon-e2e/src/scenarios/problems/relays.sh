@@ -18,6 +18,6 @@ add local smtp+plain://127.0.0.1
 photon notify test
 prints out.example.net cat mail.jsonl
 
-refused 'need TLS' add exposed smtp+plain://127.0.0.1 "${login[@]}"
+refused 'needs TLS' add exposed smtp+plain://127.0.0.1 "${login[@]}"
 add downgraded smtp://127.0.0.1:25
 refused STARTTLS photon notify test downgraded
